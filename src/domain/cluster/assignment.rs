@@ -161,6 +161,10 @@ pub struct Assignment {
     /// until it updates the other members, and starts it again if that fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pruned: bool,
+    /// True if the generation was rolled back, and only stays assigned because of
+    /// `update.onFailure: keep`. A node that has not started it keeps its container instead.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub canceled: bool,
     /// Dependencies on other nodes that are about to be updated. The instance stays stopped while
     /// there are any.
     pub stopped_for: BTreeSet<WorkloadKey>,

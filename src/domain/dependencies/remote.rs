@@ -115,10 +115,10 @@ impl DependencyGraph {
         let is_outdated = record.current.is_some() && !workload.current_has_desired_spec();
         let updating =
             record.desired == Desired::Running && is_outdated && !workload.update_in_backoff();
-        let old = record.current.as_ref().filter(|_| is_outdated && record.next.is_none());
-        let old_version = old.and_then(|old| {
-            Some(version_digest(&old.manifest.as_ref()?.json, old.digest.as_ref()))
-        });
+        // Reported only once the node has given up the assigned generation, so that the leader can
+        // rely on it however old the report is.
+        let old_version = (assignment.generation == 0 && workload.current_has_desired_spec())
+            .then(|| version_digest(&record.manifest.json, record.revision.digest.as_ref()));
         let restart_pending = record.requests.restart.is_pending();
         Some(Box::new(ClusterInstanceStatus {
             assignment,

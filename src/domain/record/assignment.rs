@@ -12,7 +12,7 @@ pub struct AppliedAssignment {
     /// The ID of the instance. It equals the workload's UID unless the workload was adopted.
     pub instance: InstanceId,
     /// The cluster's generation of the workload's manifest. It is 0 if the workload was adopted and
-    /// the node rejected the new manifest.
+    /// the node rejected the new manifest, or if the generation was canceled before it started.
     pub generation: u64,
     /// The start, stop, restart and rebuild counters that the node has accepted. Only a higher
     /// count is a new request.

@@ -124,7 +124,8 @@ pub struct InstanceStatus {
     pub active: bool,
     /// True if the applied generation needs a new container that has not started yet.
     pub updating: bool,
-    /// The `version_digest` of the instance's container, if the applied generation has none.
+    /// The `version_digest` of the instance's container, if the node has declined a canceled
+    /// assignment.
     #[serde(skip_serializing_if = "details::is_default")]
     pub old_version: Option<String>,
     /// Whether the applied generation works on the node.

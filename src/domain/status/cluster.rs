@@ -155,7 +155,7 @@ pub struct ClusterInstanceStatus {
     pub active: bool,
     /// True if the workload's latest generation needs a new container that has not started yet.
     pub updating: bool,
-    /// The `version_digest` of the workload's container, if the latest generation has none.
+    /// The `version_digest` of the workload's container, if it stays in place of the assigned one.
     pub old_version: Option<String>,
     /// Whether the workload's latest generation works on this node.
     pub update: UpdateState,

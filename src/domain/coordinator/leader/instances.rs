@@ -244,6 +244,7 @@ impl InstancePlanner<'_> {
             soak: None,
             keep_snapshot: false,
             pruned: false,
+            canceled: false,
             stopped_for: BTreeSet::new(),
             one_off: stored.one_off,
             allocation: Allocation::of(&workload.manifest),

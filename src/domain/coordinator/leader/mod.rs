@@ -212,10 +212,11 @@ impl Leader {
         // A report about an assigned instance matters to nodes only through dependencies, which
         // `refresh_dependencies` handles.
         // The exceptions are `stops_within`, which follows the generation that the node has
-        // applied, and pruned workloads, which follow the outcome of their release on the node.
+        // applied, and canceled or pruned workloads, which follow the outcome of their release on
+        // the node.
         let mut all = view.nodes().get(node).into_iter().flat_map(|node| node.instances.values());
         let assignment = instance.and_then(|instance| instance.assignment());
-        if assignment.is_none_or(|assignment| assignment.stop_after_disconnect.is_some())
+        if assignment.is_none_or(|it| it.stop_after_disconnect.is_some() || it.canceled)
             || all.any(|other| is_pruned(view, other.workload()))
         {
             self.due_nodes.insert(node.clone());

@@ -133,13 +133,12 @@ pub(super) fn is_kept(
         && !still_runs(workload, placed)
 }
 
-/// Returns true if a node has not replaced the restored version, so that it has no update to keep.
-/// The report of a node that has yet to apply the rollback's other changes may be old.
+/// Returns true if a node has answered a canceled assignment by staying on the restored version, so
+/// that it has no update to keep.
 fn still_runs(restored: &ParsedWorkload, placed: PlacedInstance) -> bool {
-    let (stored, assigned) = (&restored.stored, placed.assignment().map(|it| it.generation));
-    let status = placed.trusted_status().filter(|it| Some(it.generation) == assigned);
-    let running = status.and_then(|status| status.old_version.as_ref());
-    placed.node.is_reachable()
+    let stored = &restored.stored;
+    let running = placed.trusted_status().and_then(|status| status.old_version.as_ref());
+    placed.assignment().is_some_and(|it| it.canceled)
         && placed.node.is_up_to_date()
         && running.is_some_and(|it| *it == version_digest(&stored.manifest, stored.digest()))
 }
@@ -194,6 +193,10 @@ pub(super) fn set_options(
     new.soak = old.and_then(|old| old.soak);
     if !has_latest(workload, new) {
         new.keep_snapshot = old.is_some_and(|old| old.keep_snapshot);
+        new.canceled = old.is_some_and(|old| old.canceled)
+            || workload.stored.rollout.rolled_back.is_some()
+                && view.nodes().get(name).is_some_and(|node| !node.is_pinned())
+                && must_not_roll_back(view, workload, new);
     } else {
         let rollout = view.rollout(&workload.manifest.key);
         if let Some(rollout) = rollout.filter(|rollout| rollout.is_in_batch(name)) {

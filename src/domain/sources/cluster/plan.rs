@@ -279,6 +279,14 @@ impl<'a> Candidate<'a> {
             }
             None => is_changed.then(|| PendingChange::update(workload, manifest)),
         };
+        let has_started =
+            update.is_none() && (workload.current_has_desired_spec() || record.next.is_some());
+        if let Some(old) =
+            record.current.as_ref().filter(|_| self.assignment.canceled && !has_started)
+        {
+            self.changes.extend(old.manifest.as_ref().map(|own| return_to(record, old, own)));
+            return self.plan_controls(workload, 0, record.one_off);
+        }
         // A new generation with the same manifest is part of a new release.
         let retry = (self.is_new() && workload.update_in_backoff())
             .then(|| PendingChange::RetryUpdate(record.uid.clone()));

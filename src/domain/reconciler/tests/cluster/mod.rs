@@ -66,6 +66,7 @@ impl Cluster {
             soak: None,
             keep_snapshot: false,
             pruned: false,
+            canceled: false,
             stopped_for: Default::default(),
             one_off: None,
             allocation: Allocation::default(),

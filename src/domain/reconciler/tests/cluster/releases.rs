@@ -39,15 +39,28 @@ fn failure_during_the_soak_returns_all_and_a_fix_is_verified_only_after_it() {
 }
 
 #[test]
-fn member_reports_its_old_version_until_it_switches() {
-    let (mut world, mut cluster) = stable_node(&["api:1", "ui:1"].map(member));
-    world.engine.missing_images.push("ui:2".to_owned());
-    world.faults.hanging_calls.push("pull");
-    cluster.assign(&member("api:2")).assign(&member("ui:2")).send(&mut world);
-    let old = version_digest(&member("api:1").json, None);
-    assert_eq!(world.reported("api").old_version, Some(old));
-    world.release_responses();
-    assert_eq!(world.reported("api").old_version, None);
+fn canceled_member_stays_only_if_it_has_started() {
+    for progress in ["offline", "pulling", "started"] {
+        let (mut world, mut cluster) = stable_node(&["api:1", "ui:1"].map(member));
+        if progress == "pulling" {
+            world.engine.missing_images.push("ui:2".to_owned());
+            world.faults.hanging_calls.push("pull");
+        }
+        cluster.assign(&member("api:2")).assign(&member("ui:2"));
+        if progress != "offline" {
+            cluster.send(&mut world);
+            assert_eq!(world.reported("api").old_version, None);
+        }
+        cluster.edit("api", |it| it.canceled = true).assign(&member("ui:1")).send(&mut world);
+        world.release_responses();
+        world.advance(MINUTE);
+        cluster.send(&mut world);
+        let expected = match progress {
+            "started" => ("api:2 ui:1", None),
+            _ => ("api:1 ui:1", Some(version_digest(&member("api:1").json, None))),
+        };
+        assert_eq!((&*running(&world), world.reported("api").old_version), expected, "{progress}");
+    }
 }
 
 #[test]

@@ -225,7 +225,9 @@ fn automatic_rollback_reverts_a_member_with_keep_that_still_runs_the_stable_vers
     for (is_stable, images) in [(true, OLD), (false, "api:2 web:1")] {
         let mut cluster = updating(&keep, ROLLING_BACK);
         let running = if is_stable { cluster.assignment("b", "api").manifest } else { "{}".into() };
-        cluster.commit_report("a", "api", crashed());
+        cluster.report("a", "api", crashed());
+        assert!(cluster.assignment("a", "api").canceled);
+        cluster.report("a", "api", UpdateState::Verified);
         cluster.edit_instance_report("a", "api", |report| {
             report.status.as_mut().unwrap().old_version = Some(version_digest(&running, None));
         });
