@@ -127,6 +127,7 @@ impl DependencyGraph {
             updating,
             old_version,
             update: workload.update_state(status, cx.now()),
+            failed_with_release: workload.release_failure().is_some_and(|it| it != workload.key()),
             restart_pending,
             remote,
         }))

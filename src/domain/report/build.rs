@@ -60,6 +60,7 @@ pub fn instance_reports(
             updating: instance.updating,
             old_version: instance.old_version.clone(),
             update: instance.update.clone(),
+            failed_with_release: instance.failed_with_release,
             unhealthy: workload.health == Some(Health::Unhealthy),
             awaits_window: workload.reason.awaits_window(),
             pull: None,

@@ -130,6 +130,9 @@ pub struct InstanceStatus {
     pub old_version: Option<String>,
     /// Whether the applied generation works on the node.
     pub update: UpdateState,
+    /// True if another member has failed the release. The message in `update` then names it.
+    #[serde(skip_serializing_if = "details::is_default")]
+    pub failed_with_release: bool,
     /// True if the container fails its health check.
     #[serde(skip_serializing_if = "details::is_default")]
     pub unhealthy: bool,

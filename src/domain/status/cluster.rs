@@ -159,6 +159,8 @@ pub struct ClusterInstanceStatus {
     pub old_version: Option<String>,
     /// Whether the workload's latest generation works on this node.
     pub update: UpdateState,
+    /// True if another member has failed the workload's release.
+    pub failed_with_release: bool,
     /// True if a restart was requested and the container has not been stopped for it yet.
     pub restart_pending: bool,
     /// The states of the workload's dependencies on other nodes, or `None` if the agent has not

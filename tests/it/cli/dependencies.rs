@@ -115,6 +115,7 @@ fn api_shows_the_state_of_a_dependency_on_another_node() {
             active,
             updating,
             old_version: None,
+            failed_with_release: false,
             update: Default::default(),
             restart_pending,
             remote,

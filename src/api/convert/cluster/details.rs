@@ -344,6 +344,7 @@ mod tests {
             active: true,
             updating: false,
             old_version: None,
+            failed_with_release: false,
             update: Default::default(),
             restart_pending: false,
             remote: None,

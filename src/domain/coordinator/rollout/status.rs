@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use super::counts::{self, Counts, NodeStatus};
 use super::history::{revisions, stable_generation};
 use super::step::{Awaited, Rollout, Step, open_failure};
-use super::{NodeProgress, awaits_removal, instances, progress};
+use super::{NodeProgress, awaits_removal, instance_on, instances, progress};
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::revision::{Failure, FailureCause, NodeFailure};
 use crate::domain::coordinator::scheduler::NotScheduled;
 use crate::domain::coordinator::view::ClusterView;
-use crate::domain::ids::{WorkloadKey, format_names};
+use crate::domain::ids::{NodeName, WorkloadKey, format_names};
 use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::text::count_of;
@@ -195,7 +195,7 @@ pub fn status(view: &ClusterView, key: &WorkloadKey) -> Option<RolloutStatus> {
         };
     }
     let reported = nodes.iter().filter_map(|one| {
-        let message = attribute(view, workload, one.failure.as_ref()?);
+        let message = attribute(view, workload, &one.node, one.failure.as_ref()?);
         Some(NodeFailure { node: one.node.clone(), message })
     });
     // The stored failure lists only the nodes that had failed when the leader stopped the rollout.
@@ -295,11 +295,20 @@ fn describe_reach(nodes: &[NodeStatus], counts: Counts) -> String {
     text
 }
 
-/// Returns the `message` of a workload's failure, with its name if its release has other members.
-pub(super) fn attribute(view: &ClusterView, workload: &ParsedWorkload, message: &str) -> String {
-    match view.release_members(workload).len() {
-        0 | 1 => message.to_owned(),
-        _ => format!("{}: {message}", workload.manifest.key),
+/// Returns the `message` of a workload's failure on a node. If the release has other members, the
+/// result begins with the one that caused the failure.
+pub(super) fn attribute(
+    view: &ClusterView,
+    workload: &ParsedWorkload,
+    node: &NodeName,
+    message: &str,
+) -> String {
+    let status = instance_on(view, workload, node).and_then(|placed| placed.trusted_status());
+    let names_cause = status
+        .is_some_and(|it| it.failed_with_release && it.generation == workload.stored.generation);
+    match names_cause || view.release_members(workload).len() < 2 {
+        true => message.to_owned(),
+        false => format!("{}: {message}", workload.manifest.key),
     }
 }
 

@@ -50,7 +50,7 @@ impl ReleaseFailure {
 
 /// Describes the failure of a member that the release has taken along with `cause`.
 pub(super) fn failure_of_other(cause: &WorkloadKey) -> String {
-    format!("the release failed because of {cause}")
+    format!("{cause} failed")
 }
 
 impl Workload {
@@ -254,7 +254,8 @@ impl Workload {
         let is_cause = failure.cause == *self.key();
         let reason = match is_cause {
             true => failure.reason.clone(),
-            false => Message::from(failure_of_other(&failure.cause)).and(failure.reason.clone()),
+            false if failure.reason.is_empty() => failure_of_other(&failure.cause).into(),
+            false => Message::from(failure_of_other(&failure.cause) + ": ").then(&failure.reason),
         };
         let has_run = self.current_has_desired_spec() && !self.never_ran();
         let container = self.container_id(Slot::Current).filter(|_| is_cause && has_run).cloned();

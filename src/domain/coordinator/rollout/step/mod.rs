@@ -410,7 +410,7 @@ impl<'a> Rollout<'a> {
         if let Some((member, placed)) = with(NodeProgress::Failed)
             && let Some(message) = failure_message(placed)
         {
-            return attribute(self.view, member, message);
+            return attribute(self.view, member, name, message);
         }
         if self.progress(name) == Some(NodeProgress::Unreachable) {
             return "the node is unreachable".to_owned();

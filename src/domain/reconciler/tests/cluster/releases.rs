@@ -28,6 +28,7 @@ fn failure_during_the_soak_returns_all_and_a_fix_is_verified_only_after_it() {
     world.exit("ui", 1);
     assert_eq!(running(&world), "api:1 ui:1");
     assert!(matches!(updates(&world), [UpdateState::Failed(_), UpdateState::Failed(_)]));
+    assert_eq!(["api", "ui"].map(|name| world.reported(name).failed_with_release), [true, false]);
 
     cluster.assign(&member("api:2")).assign(&member("ui:3")).send(&mut world);
     world.advance(3 * MINUTE + 29_000);

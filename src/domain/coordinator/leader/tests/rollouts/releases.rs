@@ -165,6 +165,18 @@ fn node_that_joins_the_canaries_for_a_dependency_does_not_stand_in_for_them() {
 }
 
 #[test]
+fn failure_begins_with_the_member_that_caused_it() {
+    let mut cluster = updating(ONE_BY_ONE, ONE_BY_ONE);
+    let message = "default/web failed: exit code 1";
+    cluster.commit_report("a", "api", UpdateState::Failed(message.to_owned()));
+    cluster.edit_instance_report("a", "api", |report| {
+        report.status.as_mut().unwrap().failed_with_release = true;
+    });
+    cluster.report("a", "web", crashed());
+    assert_eq!(cluster.rollout().failures[0].message, message);
+}
+
+#[test]
 fn failure_pause_resume_and_undo_apply_to_all_members() {
     let mut cluster = updating(ONE_BY_ONE, ONE_BY_ONE);
     cluster.report("a", "web", crashed());
