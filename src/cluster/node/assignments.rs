@@ -107,11 +107,14 @@ impl AssignmentCopy {
                 self.decoded.tombstones.remove(&id);
                 match decode(key, value) {
                     Some(Instance::Assignment(assignment)) => {
-                        let manifest = manifest::parse_stored(&assignment.manifest)
+                        let template = manifest::parse_stored(&assignment.manifest);
+                        let names = template.iter().flat_map(|it| it.spec.node_env.keys());
+                        let node_variables = names.cloned().collect();
+                        let manifest = template
                             .and_then(|it| manifest::with_node_env(it, &assignment.node_env))
                             .map(Arc::new);
                         let stored = Arc::unwrap_or_clone(assignment);
-                        let parsed = ParsedAssignment { stored, manifest };
+                        let parsed = ParsedAssignment { stored, manifest, node_variables };
                         self.decoded.assignments.insert(id, parsed);
                     }
                     Some(Instance::Tombstone(tombstone)) => {

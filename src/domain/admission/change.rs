@@ -250,7 +250,14 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
         PendingChange::Assign(_, assignment, one_off) => {
             let timed_out = record.one_off.is_some_and(|job| job.timed_out);
             record.one_off = one_off.map(|job| OneOffRun { timed_out, ..job });
-            record.assignment = Some(assignment.clone());
+            let old = record.assignment.replace(assignment.clone());
+            let is_same_rollout = old.is_some_and(|old| {
+                old.instance == assignment.instance
+                    && old.last_completed >= assignment.last_completed
+            });
+            if !is_same_rollout {
+                record.undo_targets.clear();
+            }
             // Once the cluster runs a pruned workload again, a later stop is an operator's.
             if let Some(member) = record.release.as_mut().filter(|_| !assignment.controls.stopped)
                 && member.change == MemberChange::Pruned

@@ -157,6 +157,11 @@ pub struct Assignment {
     /// because the rollout may still be undone.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_snapshot: bool,
+    /// The last generation with another manifest or image whose rollout has completed. When this
+    /// rises, the node's earlier updates are final, even if it has missed the end of
+    /// `keep_snapshot`. It is 0 if the instance has never had `update.snapshot`.
+    #[serde(default, skip_serializing_if = "super::desired::is_default")]
+    pub last_completed: u64,
     /// True if `controls` stop the instance because a release prunes it. The node keeps it running
     /// until it updates the other members, and starts it again if that fails.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -290,4 +295,6 @@ pub struct ParsedAssignment {
     pub stored: Assignment,
     /// The manifest with this node's secret files resolved, or why this node cannot use it.
     pub manifest: Result<Arc<WorkloadManifest>, String>,
+    /// The environment variables of `manifest` that have one of the node's `nodeEnv` values.
+    pub node_variables: BTreeSet<String>,
 }

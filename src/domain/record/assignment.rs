@@ -31,6 +31,10 @@ pub struct AppliedAssignment {
     pub soak: Option<Millis>,
     /// True if the cluster's rollout can still be undone, which then restores the snapshot.
     pub keep_snapshot: bool,
+    /// The last generation with another manifest or image whose rollout has completed.
+    pub last_completed: u64,
+    /// The manifest's environment variables that have one of the node's `nodeEnv` values.
+    pub node_variables: BTreeSet<String>,
     /// True if `controls` stop the workload because a release prunes it.
     pub pruned: bool,
 }

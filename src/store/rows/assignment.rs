@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::common::is_default;
 use crate::domain::cluster::desired::Controls;
 use crate::domain::ids::{InstanceId, WorkloadKey};
 use crate::domain::record::AppliedAssignment;
@@ -32,6 +33,10 @@ pub struct AssignmentRow {
     soak_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     keep_snapshot: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    last_completed: u64,
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    node_variables: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pruned: bool,
 }
@@ -48,6 +53,8 @@ impl AssignmentRow {
             stop_after_disconnect,
             soak,
             keep_snapshot,
+            last_completed,
+            node_variables,
             pruned,
         } = assignment.clone();
         let Controls { stopped, starts, restarts, rebuilds } = controls;
@@ -64,6 +71,8 @@ impl AssignmentRow {
             stop_after_disconnect_ms: stop_after_disconnect.map(|limit| limit.0),
             soak_ms: soak.map(|soak| soak.0),
             keep_snapshot,
+            last_completed,
+            node_variables,
             pruned,
         }
     }
@@ -80,6 +89,8 @@ impl AssignmentRow {
             stop_after_disconnect: self.stop_after_disconnect_ms.map(Millis),
             soak: self.soak_ms.map(Millis),
             keep_snapshot: self.keep_snapshot,
+            last_completed: self.last_completed,
+            node_variables: self.node_variables,
             pruned: self.pruned,
         })
     }

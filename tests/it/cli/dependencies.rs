@@ -106,6 +106,8 @@ fn api_shows_the_state_of_a_dependency_on_another_node() {
             stop_after_disconnect: None,
             soak: None,
             keep_snapshot: false,
+            last_completed: 0,
+            node_variables: Default::default(),
             pruned: false,
         };
         let (met, active, updating, restart_pending) = (BTreeSet::new(), false, false, false);

@@ -336,6 +336,8 @@ mod tests {
             stop_after_disconnect: None,
             soak: None,
             keep_snapshot: false,
+            last_completed: 0,
+            node_variables: Default::default(),
             pruned: false,
         };
         status.instance = Some(Box::new(ClusterInstanceStatus {

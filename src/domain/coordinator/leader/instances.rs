@@ -243,6 +243,7 @@ impl InstancePlanner<'_> {
                 .map(|after| Millis(after.0 + workload.manifest.spec.stop.grace.0)),
             soak: None,
             keep_snapshot: false,
+            last_completed: 0,
             pruned: false,
             canceled: false,
             stopped_for: BTreeSet::new(),

@@ -188,7 +188,15 @@ pub(super) fn set_options(
     old: Option<&Assignment>,
     new: &mut Assignment,
 ) {
-    let old = old.filter(|old| (old.generation, &old.uid) == (new.generation, &new.uid));
+    let old = old.filter(|old| old.uid == new.uid);
+    // The node may have the snapshot of an earlier generation of this rollout.
+    let may_have_snapshot = old.is_some_and(|old| old.keep_snapshot)
+        || !workload.manifest.spec.update.snapshot.is_empty();
+    new.last_completed = old.map_or(0, |old| old.last_completed);
+    let old = old.filter(|old| old.generation == new.generation);
+    if old.is_none() && (may_have_snapshot || new.last_completed > 0) {
+        new.last_completed = new.last_completed.max(last_completed(view, workload, new));
+    }
     // The soak stays after the batch, because clearing it would resend every assignment.
     new.soak = old.and_then(|old| old.soak);
     if !has_latest(workload, new) {
@@ -203,8 +211,20 @@ pub(super) fn set_options(
             let soaks = rollout.strategy != Strategy::Revert && rollout.soak > Millis(0);
             new.soak = soaks.then_some(rollout.soak);
         }
-        new.keep_snapshot = rollout.is_some() && !workload.manifest.spec.update.snapshot.is_empty();
+        new.keep_snapshot = rollout.is_some() && may_have_snapshot;
     }
+}
+
+/// Returns the last completed generation before that of `assignment` that has another manifest or
+/// image, or 0 if there is none.
+fn last_completed(view: &ClusterView, workload: &ParsedWorkload, assignment: &Assignment) -> u64 {
+    let revisions = view.revisions(workload);
+    let found = revisions.range(..assignment.generation).rfind(|(_, revision)| {
+        revision.outcome == Outcome::Complete
+            && (revision.manifest != assignment.manifest
+                || revision.pinned.as_ref().map(|it| &it.digest) != assignment.digest.as_ref())
+    });
+    found.map_or(0, |(generation, _)| *generation)
 }
 
 /// Returns true if an instance should be assigned the workload's latest generation.

@@ -36,6 +36,8 @@ pub(super) struct Plan {
 struct Candidate<'a> {
     instance: &'a InstanceId,
     assignment: &'a Assignment,
+    /// The variables with `nodeEnv` values in the manifest that the workload will have.
+    node_variables: &'a BTreeSet<String>,
     /// The workload to which the assignment applies, or `None` if it needs a new one.
     existing: Option<&'a Workload>,
     changes: Vec<PendingChange>,
@@ -72,8 +74,14 @@ pub(super) fn plan(
             }
             None => find_adoptable(cx, snapshot, instance, &assignment.workload),
         };
-        let mut candidate =
-            Candidate { instance, assignment, existing: None, changes: vec![], rejection: None };
+        let mut candidate = Candidate {
+            instance,
+            assignment,
+            node_variables: &parsed.node_variables,
+            existing: None,
+            changes: vec![],
+            rejection: None,
+        };
         match existing {
             Ok(existing) => candidate.propose(cx, existing, parsed),
             Err(message) => candidate.rejection = Some(message),
@@ -313,6 +321,9 @@ impl<'a> Candidate<'a> {
         self.rejection = Some(message);
         let Some(workload) = self.existing else { return };
         let record = workload.record();
+        if let Some(old) = &record.assignment {
+            self.node_variables = &old.node_variables;
+        }
         let applied = record.assignment.as_ref().filter(|old| old.instance == *self.instance);
         self.plan_controls(workload, applied.map_or(0, |old| old.generation), record.one_off);
     }
@@ -380,6 +391,8 @@ impl<'a> Candidate<'a> {
             stop_after_disconnect: self.assignment.stop_after_disconnect,
             soak: self.assignment.soak,
             keep_snapshot: self.assignment.keep_snapshot,
+            last_completed: self.assignment.last_completed,
+            node_variables: self.node_variables.clone(),
             pruned: self.assignment.pruned,
         }
     }

@@ -64,9 +64,12 @@ impl Workload {
     /// restored does not count, so that the user can give up on it by removing it.
     pub fn needed_snapshot(&self) -> Option<&SnapshotId> {
         let snapshot = self.held_snapshot().or(self.snapshot_in(SnapshotStage::Restoring));
-        let for_undo = self.record.undo_targets.first().map(|undo| &undo.snapshot);
-        let id = snapshot.map(|snapshot| &snapshot.id).or(for_undo);
+        let id = snapshot.map(|snapshot| &snapshot.id).or(self.first_undo_snapshot());
         id.filter(|_| self.rollout.snapshot.restore_failures.is_none())
+    }
+
+    fn first_undo_snapshot(&self) -> Option<&SnapshotId> {
+        self.record.undo_targets.first().map(|undo| &undo.snapshot)
     }
 
     /// Returns the step that the pending update needs before its new container may start.
@@ -175,7 +178,13 @@ impl Workload {
     ) -> Option<SnapshotRequest> {
         // The last verified snapshot stays, because this update may be a return to the version that
         // needs its data.
-        let oldest = self.snapshot_in(SnapshotStage::Verified).and_then(|it| it.earlier.clone());
+        let mut oldest =
+            self.snapshot_in(SnapshotStage::Verified).and_then(|it| it.earlier.clone());
+        let mut earlier = self.last_verified_snapshot();
+        // An undo needs the snapshot from before the rollout, however many updates have followed.
+        if oldest.is_some() && oldest.as_ref() == self.first_undo_snapshot() {
+            std::mem::swap(&mut oldest, &mut earlier);
+        }
         let replaces = oldest.or_else(|| self.held_snapshot()?.replaces.clone());
         let id = match (step, self.held_snapshot()) {
             (SnapshotStep::Check | SnapshotStep::Take, Some(held)) => held.id.clone(),
@@ -187,7 +196,7 @@ impl Workload {
                     stage: SnapshotStage::Held,
                     container: fallback.name.clone(),
                     started_at_ns: started_at_ns(fallback),
-                    earlier: self.last_verified_snapshot(),
+                    earlier,
                     replaces: replaces.clone(),
                 };
                 self.record.edit().snapshot = Some(Box::new(snapshot));

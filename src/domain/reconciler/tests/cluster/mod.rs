@@ -65,6 +65,7 @@ impl Cluster {
             stops_within: None,
             soak: None,
             keep_snapshot: false,
+            last_completed: 0,
             pruned: false,
             canceled: false,
             stopped_for: Default::default(),
@@ -74,7 +75,11 @@ impl Cluster {
         let previous = self.0.assignments.remove(&id(instance));
         let mut stored = previous.map_or_else(first, |previous| previous.stored);
         stored.generation += 1;
-        let parsed = ParsedAssignment { stored, manifest: Ok(manifest.clone()) };
+        let parsed = ParsedAssignment {
+            stored,
+            manifest: Ok(manifest.clone()),
+            node_variables: Default::default(),
+        };
         self.0.assignments.insert(id(instance), parsed);
         self.add_change();
         self

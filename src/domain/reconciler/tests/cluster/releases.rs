@@ -153,3 +153,50 @@ fn undo_restores_the_snapshot_of_a_verified_update_until_the_rollout_completes()
         assert_eq!(world.engine.data.has_seen("db:1", "db:2"), is_complete);
     }
 }
+
+/// Assigns `image` with a `nodeEnv` value, as part of an unfinished rollout.
+fn assign_db(world: &mut World, cluster: &mut Cluster, image: &str, value: &str) {
+    cluster.assign(&member_with(image, |spec| {
+        with_snapshot(spec);
+        spec.env.insert("STORE".to_owned(), value.to_owned());
+    }));
+    cluster.0.assignments.get_mut(&id("db")).unwrap().node_variables = ["STORE".to_owned()].into();
+    cluster.edit("db", |it| it.keep_snapshot = true).send(world);
+}
+
+#[test]
+fn node_values_neither_cause_nor_prevent_a_restore() {
+    let cases: [(&[&str], u64); 3] = [(&["b", "a"], MINUTE), (&["b"], MINUTE), (&["b"], 1_000)];
+    for (values, pause) in cases {
+        for mut world in [World::new(), World::with_recreate_on_restart()] {
+            let mut cluster = Cluster::new("a");
+            assign_db(&mut world, &mut cluster, "db:1", "a");
+            world.advance(MINUTE);
+            for value in ["a"].iter().chain(values) {
+                assign_db(&mut world, &mut cluster, "db:2", value);
+                world.advance(pause);
+            }
+            assert_eq!(world.call_count("data Restore"), 0, "{values:?}");
+            let value = values[values.len() - 1];
+            assign_db(&mut world, &mut cluster, "db:1", value);
+            world.advance(MINUTE);
+            assert_eq!((running(&world).as_str(), world.container_count()), ("db:1", 1));
+            assert_eq!(world.reported("db").update, UpdateState::Verified);
+            assert_eq!(world.call_count("data Restore"), 1, "{values:?} {pause}");
+            assert!(!world.engine.data.has_seen("db:1", "db:2"), "{values:?} {pause}");
+        }
+    }
+}
+
+#[test]
+fn node_that_missed_the_end_of_a_rollout_restores_nothing() {
+    let (mut world, mut cluster) = (World::new(), Cluster::new("a"));
+    for image in ["db:1", "db:2"] {
+        assign_db(&mut world, &mut cluster, image, "a");
+        world.advance(MINUTE);
+    }
+    cluster.edit("db", |it| it.last_completed = 2);
+    assign_db(&mut world, &mut cluster, "db:1", "a");
+    assert_eq!(running(&world), "db:1");
+    assert!(world.engine.data.has_seen("db:1", "db:2"));
+}

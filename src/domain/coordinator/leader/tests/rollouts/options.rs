@@ -94,6 +94,23 @@ fn snapshot_is_kept_until_the_rollout_is_complete() {
     assert_eq!(kept(&cluster), [true; 4]);
     cluster.sync("d");
     assert_eq!(kept(&cluster), [false; 4]);
+    cluster.request_rollout(RolloutAction::Undo { to: None, allow_removal: true }).unwrap();
+    assert_eq!(cluster.assignment("a", "web").last_completed, 2);
+}
+
+#[test]
+fn snapshot_outlasts_a_later_generation_without_one() {
+    let spec = format!("{IN_PAIRS}, volumes: ['data:/data'], update: {{snapshot: [/data]}}");
+    let mut cluster = rolling_out(&spec);
+    let options = |it: &Cluster| {
+        let assignment = it.assignment("a", "web");
+        (assignment.generation, assignment.keep_snapshot, assignment.last_completed)
+    };
+    cluster.deploy_web(3, IN_PAIRS);
+    assert_eq!(options(&cluster), (3, true, 1));
+    cluster.request_rollout(RolloutAction::Undo { to: None, allow_removal: true }).unwrap();
+    cluster.sync_all();
+    assert_eq!(options(&cluster), (4, false, 1));
 }
 
 #[test]
