@@ -84,7 +84,7 @@ impl Workload {
             self.resize_retry_at(),
             self.stable_at(context),
             self.awaits_health_until(),
-            self.limits_verified_at(),
+            self.in_place_verified_at(),
             self.crash_loop_ends_at(context),
             self.timeout_at(context),
             self.auto_remove_at(),

@@ -54,7 +54,7 @@ pub struct RolloutState {
     progress: progress::ProgressState,
     /// When a cluster workload has run for long enough with its latest resource limits, or after a
     /// requested restart.
-    limits_verified_at: Option<BootInstant>,
+    in_place_verified_at: Option<BootInstant>,
     /// True from the stop for a requested restart until the start that follows it.
     pub(super) verifies_next_start: bool,
     /// When the workload's update last failed, if that was since the agent started.

@@ -18,7 +18,7 @@ impl Workload {
     pub(in crate::domain::workload) fn watch_new_limits(&mut self, context: Context) {
         let is_new = self.record.observed_generation < self.record.generation;
         if is_new && self.is_from_cluster() && self.needs_resize() {
-            self.rollout.limits_verified_at = Some(self.end_of_watch(context));
+            self.rollout.in_place_verified_at = Some(self.end_of_watch(context));
         }
     }
 
@@ -28,7 +28,7 @@ impl Workload {
         let current = self.record.current.as_ref();
         let is_new = current.is_some_and(|current| current.resources.limits != self.limits());
         if is_new && self.is_from_cluster() {
-            self.rollout.limits_verified_at = Some(self.end_of_watch(context));
+            self.rollout.in_place_verified_at = Some(self.end_of_watch(context));
         }
     }
 
@@ -37,7 +37,7 @@ impl Workload {
     pub(in crate::domain::workload) fn watch_restart(&mut self, context: Context) {
         if std::mem::take(&mut self.rollout.verifies_next_start) && self.is_from_cluster() {
             let (period, soak) = (self.verify_period(context), self.soak().unwrap_or_default());
-            self.rollout.limits_verified_at = Some(context.now.instant + period + soak);
+            self.rollout.in_place_verified_at = Some(context.now.instant + period + soak);
         }
     }
 
@@ -46,9 +46,9 @@ impl Workload {
         context.now.instant + context.timing.stable + self.soak().unwrap_or_default()
     }
 
-    /// Returns when the workload's new resource limits count as verified.
-    pub(in crate::domain::workload) fn limits_verified_at(&self) -> Option<BootInstant> {
-        self.rollout.limits_verified_at
+    /// Returns when a restart or a change of resource limits counts as verified.
+    pub(in crate::domain::workload) fn in_place_verified_at(&self) -> Option<BootInstant> {
+        self.rollout.in_place_verified_at
     }
 
     /// Returns whether the workload's latest manifest works. `status` is its new published status.
@@ -82,7 +82,7 @@ impl Workload {
         }
         let is_stable = record.current.as_ref().is_some_and(|current| current.stable)
             && self
-                .limits_verified_at()
+                .in_place_verified_at()
                 .is_none_or(|at| at <= now && status.health != Some(Health::Starting))
             && !record.requests.restart.is_pending()
             && status.health != Some(Health::Unhealthy);
