@@ -126,7 +126,7 @@ impl DependencyGraph {
             active,
             updating,
             old_version,
-            update: workload.update_state(status, cx.now()),
+            update: workload.update_state(status),
             failed_with_release: workload.release_failure().is_some_and(|it| it != workload.key()),
             restart_pending,
             remote,

@@ -249,6 +249,9 @@ pub struct RunHistory {
     pub restart_history: RestartHistory,
     /// True if the workload restarted too often in a short time, reported as `STUCK_IN_RESTART`.
     pub crash_looping: bool,
+    /// True until the container has worked for long enough after a requested restart or a change of
+    /// its resource limits, if a rollout waits for that.
+    pub in_place_unverified: bool,
 }
 
 impl RunHistory {

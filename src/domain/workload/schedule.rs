@@ -40,7 +40,7 @@ impl Workload {
         self.keep_unverified_snapshot();
         self.check_stable(context);
         self.release_snapshot();
-        self.watch_new_limits(context);
+        self.check_in_place(context);
         self.expire_call_failure(context);
         self.schedule_polls(context);
     }

@@ -243,9 +243,8 @@ impl Workload {
         self.blocked_on = None;
         self.end_engine_restart_wait(slot);
         if slot == Slot::Current {
-            self.watch_limits_after_start(context);
+            self.verify_start_in_place();
         }
-        self.watch_restart(context);
         self.observe(slot, details, context);
         // On engines that recreate containers to restart them, a container gets its resource limits
         // at creation. Later changes are applied while it runs.

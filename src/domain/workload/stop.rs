@@ -138,7 +138,9 @@ impl Workload {
 
     /// Marks the requested restarts as completed.
     pub fn complete_restart(&mut self) {
-        self.rollout.verifies_next_start |= self.record.requests.restart.is_pending();
+        if self.record.requests.restart.is_pending() {
+            self.verify_in_place();
+        }
         self.record.edit().requests.restart.complete();
     }
 

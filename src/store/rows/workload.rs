@@ -132,6 +132,8 @@ struct RecordRow<'a> {
     last_exit: Option<ExitRow>,
     #[serde(rename = "owesRestart", default, skip_serializing_if = "is_default")]
     restart_due: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    in_place_unverified: bool,
     #[serde(flatten)]
     requests: RequestCountsRow,
     #[serde(flatten)]
@@ -379,6 +381,7 @@ impl<'a> RecordRow<'a> {
             failed_update: errors.failed_update.as_deref().map(FailedUpdateRow::from_domain),
             stop_request: requests.stop.as_ref().map(StopRequestRow::from_domain),
             last_exit: runs.last_exit.as_ref().map(ExitRow::from_domain),
+            in_place_unverified: runs.in_place_unverified,
             restart_due: runs.next_start == NextStart::Restart,
             requests: RequestCountsRow {
                 restarts_requested: requests.restart.requested,
@@ -467,6 +470,7 @@ impl<'a> RecordRow<'a> {
                 failed_runs: failures.failed_runs,
                 restart_history: restart_history.unwrap_or_default(),
                 crash_looping: failures.crash_looping,
+                in_place_unverified: self.in_place_unverified,
             },
             backoff: Backoff {
                 until: failures.backoff_until.map(InstantRow::into_domain),

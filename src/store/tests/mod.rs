@@ -283,6 +283,7 @@ fn full_record(number: u64) -> WorkloadRecord {
                 vec![BootInstant(1), BootInstant(2)],
             ),
             crash_looping: true,
+            in_place_unverified: true,
         },
         backoff: Backoff {
             until: Some(boot_scoped_instant()),

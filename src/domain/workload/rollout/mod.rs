@@ -2,6 +2,7 @@
 //! fails.
 
 pub mod failure_output;
+mod in_place;
 mod keep;
 mod progress;
 pub mod recreate;
@@ -52,11 +53,9 @@ pub struct RolloutState {
     pub(super) is_verification_held: bool,
     /// Whether the new container has missed its progress deadline.
     progress: progress::ProgressState,
-    /// When a cluster workload has run for long enough with its latest resource limits, or after a
+    /// When the container has run for long enough with its latest resource limits, or after a
     /// requested restart.
     in_place_verified_at: Option<BootInstant>,
-    /// True from the stop for a requested restart until the start that follows it.
-    pub(super) verifies_next_start: bool,
     /// When the workload's update last failed, if that was since the agent started.
     failed_at: Option<BootInstant>,
     /// The last change of the container's resource limits that the engine rejected since the agent

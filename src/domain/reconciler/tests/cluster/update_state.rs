@@ -129,3 +129,16 @@ fn restart_and_rebuild_are_verified_like_a_new_container() {
         assert!(has_failed(&world));
     }
 }
+
+#[test]
+fn verification_of_a_restart_outlasts_the_agent() {
+    let (mut world, mut cluster) = verified(&plain("web"));
+    cluster.control("web", |it| it.restarts += 1).send(&mut world);
+    world.advance(10_000);
+    world.crash_and_restart();
+    cluster.send(&mut world);
+    world.advance(10_000);
+    assert_eq!(update(&world), UpdateState::Progressing);
+    world.advance(20_000);
+    assert_eq!(update(&world), UpdateState::Verified);
+}
