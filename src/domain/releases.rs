@@ -59,6 +59,7 @@ impl Releases {
         });
         let mut changed = BTreeSet::new();
         for uids in releases.into_values() {
+            update_deadlines(cx, &uids, may_act);
             let members: Vec<&Workload> = cx.workloads.select(&uids).collect();
             let is_frozen = !may_act || members.iter().any(|it| it.has_pending_commit());
             let next = if is_frozen { None } else { next_step(cx, &members) };
@@ -174,7 +175,8 @@ fn find_failure(cx: &Cx, members: &[&Workload]) -> Option<ReleaseFailure> {
         return Some(ReleaseFailure::new(cause, cx.workloads.by_key(cause)));
     }
     let failed = members.iter().find(|it| it.fails_release());
-    failed.map(|it| ReleaseFailure::new(it.key(), Some(it))).or_else(|| {
+    let late = || members.iter().find_map(|it| it.missed_start_deadline(cx.now()));
+    failed.map(|it| ReleaseFailure::new(it.key(), Some(it))).or_else(late).or_else(|| {
         members.iter().find_map(|member| {
             // The member's dependency is as the release wants it, and still does not suffice.
             let unmet = member.dependencies().unmet.iter().find(|unmet| {
@@ -201,6 +203,38 @@ fn may_fail_now(member: &Workload, members: &[&Workload], failure: &ReleaseFailu
     };
     member.can_fail_with_release()
         && (*member.key() == failure.cause || !members.iter().any(comes_first))
+}
+
+/// Sets a deadline for the members that keep a release half applied while no member makes progress,
+/// for example by waiting for a workload outside the release.
+fn update_deadlines(cx: &mut Cx, uids: &[Uid], may_act: bool) {
+    let active = || cx.workloads.select(uids).filter(|it| is_active(it));
+    let waits_for = |member: &Workload, other: &Workload| {
+        member.dependencies().unmet.iter().any(|unmet| unmet.key == *other.key())
+    };
+    let is_progressing = active().any(|member| {
+        // A stable job may be a migration that the others wait for.
+        let is_awaited = || {
+            member.record().current.as_ref().is_some_and(|current| !current.stable)
+                || active().any(|other| waits_for(other, member))
+        };
+        member.is_pulling()
+            || member.snapshot_wait().is_some()
+            || member.current_has_desired_spec() && member.is_alive() && is_awaited()
+    });
+    let lagging = || active().filter(|it| it.lags_behind_release());
+    let changes = cx.workloads.select(uids).filter_map(|member| {
+        let is_stalled = may_act
+            && !is_progressing
+            && is_active(member)
+            && member.lags_behind_release()
+            && !lagging().any(|other| waits_for(member, other));
+        (is_stalled != member.start_deadline().is_some())
+            .then(|| (member.uid().clone(), is_stalled))
+    });
+    for (uid, is_stalled) in changes.collect::<Vec<_>>() {
+        cx.update_and_mark(&uid, |member, context| member.set_stalled(is_stalled, context));
+    }
 }
 
 /// Tells each member what it waits for, and queues those for which that has changed.

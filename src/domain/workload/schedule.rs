@@ -84,6 +84,7 @@ impl Workload {
             self.resize_retry_at(),
             self.stable_at(context),
             self.awaits_health_until(),
+            self.start_deadline(),
             self.in_place_verified_at(),
             self.crash_loop_ends_at(context),
             self.timeout_at(context),

@@ -204,6 +204,26 @@ fn old_version_does_not_wait_for_a_migration_that_has_failed() {
 }
 
 #[test]
+fn wait_for_a_job_fails_the_release_unless_the_job_is_a_member() {
+    let job = member_with("job:1", |spec| spec.restart.policy = RestartPolicy::Never);
+    let ui = member_with("ui:2", needs("job", Condition::Succeeded));
+    for is_member in [false, true] {
+        for mut world in worlds() {
+            if !is_member {
+                world.apply(&[&job]);
+            }
+            deploy(&mut world, &[member("api:2"), job.clone(), ui.clone()]);
+            world.advance(10 * MINUTE);
+            assert_eq!(running(&world), "api:2 job:1 ui:1");
+            world.advance(MINUTE);
+            let expected = if is_member { "api:2 job:1 ui:1" } else { "api:1 job:1 ui:1" };
+            assert_eq!(running(&world), expected);
+            assert_eq!(cause(&world, "api").as_deref(), (!is_member).then_some("ui"));
+        }
+    }
+}
+
+#[test]
 fn member_that_keeps_failed_updates_stays() {
     let db = |image| member_with(image, |spec| spec.update.on_failure = OnUpdateFailure::Keep);
     for failing in ["api", "db"] {

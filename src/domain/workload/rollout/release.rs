@@ -8,9 +8,11 @@ use crate::domain::record::{
 };
 use crate::domain::runtime::ContainerState;
 use crate::domain::spec::{Dependency, OnUpdateFailure};
-use crate::domain::status::{Blocker, CatalogWait, WindowWait};
+use crate::domain::status::{Blocker, CatalogWait, StatusReason, UpdateStep, WindowWait};
+use crate::domain::time::{BootInstant, Millis};
 use crate::domain::timing::Context;
 use crate::domain::workload::{Slot, UpdateFailure, Workload};
+use crate::limits;
 
 /// The wait of a member before the others have been looked at.
 static UNKNOWN_MEMBER: WindowWait = WindowWait::Release(None);
@@ -22,6 +24,8 @@ pub(super) struct ReleaseState {
     awaited: Option<Box<WindowWait>>,
     /// True if the release has failed, and a new version may still run.
     is_rolling_back: bool,
+    /// When the member fails its release, if it keeps waiting while no member makes progress.
+    start_deadline: Option<BootInstant>,
 }
 
 /// Why a release has failed.
@@ -223,7 +227,43 @@ impl Workload {
     /// Records which member is not ready, and whether the members must wait for a rollback.
     pub fn set_release_wait(&mut self, awaited: &WindowWait, is_rolling_back: bool) {
         let awaited = self.waits_for_release().then(|| Box::new(awaited.clone()));
-        self.rollout.release = ReleaseState { awaited, is_rolling_back };
+        self.rollout.release = ReleaseState { awaited, is_rolling_back, ..self.rollout.release };
+    }
+
+    /// Returns true if the release is switching, and the workload has not started its new version.
+    pub fn lags_behind_release(&self) -> bool {
+        self.is_release_switching()
+            && !(self.current_has_desired_spec() && (self.is_alive() || self.has_finished()))
+    }
+
+    /// Returns when the workload fails its release if it still has not started its new version.
+    pub fn start_deadline(&self) -> Option<BootInstant> {
+        self.rollout.release.start_deadline
+    }
+
+    /// Starts or cancels the time that the workload has to start its new version.
+    pub fn set_stalled(&mut self, is_stalled: bool, context: Context) {
+        let deadline = context.now.instant + self.start_period();
+        self.rollout.release.start_deadline = is_stalled.then_some(deadline);
+    }
+
+    /// A short `update.progressDeadline` is meant for the health check, so it does not count here.
+    fn start_period(&self) -> Millis {
+        let own = self.record.manifest.spec.update.progress_deadline.unwrap_or_default();
+        own.max(Millis(limits::UPDATE_PROGRESS_DEADLINE_MS))
+    }
+
+    /// Returns the failure of the workload's release, if the workload has missed its deadline.
+    pub fn missed_start_deadline(&self, now: BootInstant) -> Option<ReleaseFailure> {
+        self.start_deadline().filter(|at| *at <= now)?;
+        let mut reason = format!("not started within {}", self.start_period());
+        if let Some(
+            StatusReason::Blocked(wait) | StatusReason::Updating(_, UpdateStep::Blocked(wait)),
+        ) = self.status().map(|status| &status.reason)
+        {
+            reason += &format!(": {wait}");
+        }
+        Some(ReleaseFailure { reason: reason.into(), ..ReleaseFailure::new(self.key(), None) })
     }
 
     pub(super) fn set_release_stage(&mut self, stage: ReleaseStage) {
