@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::change::{PendingChange, keeps_generation};
 use crate::domain::ids::{DnsLabel, Source, Uid};
 use crate::domain::protocol::WorkloadAction;
-use crate::domain::record::{Desired, MemberChange, ReleaseMember, ReleaseStage};
+use crate::domain::record::{Desired, MemberChange, OldLimits, ReleaseMember, ReleaseStage};
+use crate::domain::spec::Resources;
 use crate::domain::state::Cx;
 use crate::domain::workload::Workload;
 
@@ -16,8 +17,10 @@ type Members = BTreeMap<Uid, MemberChange>;
 /// application that only gets new workloads has nothing to return to, and gets no release.
 pub(crate) fn group_into_releases(cx: &Cx, source: Source, changes: &mut Vec<PendingChange>) {
     let mut applications: BTreeMap<DnsLabel, Members> = BTreeMap::new();
+    let mut resized = BTreeMap::new();
     for change in changes.iter() {
         let existing = change.uid().and_then(|uid| cx.workloads.get(uid));
+        resized.extend(existing.and_then(|it| Some((it.uid().clone(), old_limits(it, change)?))));
         let (record, kind) = match (change, existing) {
             (PendingChange::Insert(record), _) => (&**record, Some(MemberChange::Created)),
             (_, Some(workload)) => (workload.record(), member_change(workload, change)),
@@ -41,8 +44,9 @@ pub(crate) fn group_into_releases(cx: &Cx, source: Source, changes: &mut Vec<Pen
         }
         let all = cx.workloads.of_application(&application);
         let id = all.filter_map(|one| Some(one.record().release.as_ref()?.id + 1)).max();
-        let member = |change| {
-            Box::new(ReleaseMember { id: id.unwrap_or(1), change, stage: ReleaseStage::Preparing })
+        let member = |change, old_limits| {
+            let (id, stage) = (id.unwrap_or(1), ReleaseStage::Preparing);
+            Box::new(ReleaseMember { id, change, stage, old_limits })
         };
         // A pruned member keeps running, also across reboots, until the others are ready.
         changes.retain(|change| {
@@ -53,22 +57,44 @@ pub(crate) fn group_into_releases(cx: &Cx, source: Source, changes: &mut Vec<Pen
             if let PendingChange::Insert(record) = change
                 && let Some(kind) = members.remove(&record.uid)
             {
-                record.release = Some(member(kind));
+                record.release = Some(member(kind, None));
             }
         }
-        let existing = members.into_iter();
-        joins.extend(existing.map(|(uid, kind)| PendingChange::JoinRelease(uid, member(kind))));
+        joins.extend(members.into_iter().map(|(uid, kind)| {
+            let earlier = cx.workloads.get(&uid).and_then(|it| it.release()?.old_limits.clone());
+            let old_limits = earlier.or_else(|| resized.remove(&uid));
+            PendingChange::JoinRelease(uid, member(kind, old_limits))
+        }));
     }
     changes.splice(..0, joins);
 }
 
-/// Returns the part that `workload` has in a release because of `change`, if any. A change that
-/// keeps the container cannot be rolled back, so it only counts for a workload that is a member.
+/// Returns the limits that `change` replaces, if it resizes a running container that has no
+/// rollback target.
+fn old_limits(workload: &Workload, change: &PendingChange) -> Option<OldLimits> {
+    let PendingChange::UpdateSpec(_, manifest, revision) = change else { return None };
+    let (record, old) = (workload.record(), &workload.record().manifest.spec.resources);
+    let is_resized = manifest.spec.resources != *old
+        && workload.is_alive()
+        && !workload.is_verifying_rollout()
+        && workload.release().is_none_or(|it| it.change == MemberChange::Updated);
+    let current = record.current.as_ref().filter(|_| is_resized)?;
+    (current.spec_hash == revision.hash_for(manifest)).then(|| OldLimits {
+        spec_hash: current.spec_hash.clone(),
+        generation: record.observed_generation,
+        // The CPUs that the agent has assigned may go to another workload meanwhile.
+        limits: Resources { cpuset: old.cpuset.clone(), ..current.resources.limits.clone() },
+    })
+}
+
+/// Returns the part that `workload` has in a release because of `change`, if any. Of the changes
+/// that keep the container, only limits can be rolled back, so the others count only for a member.
 fn member_change(workload: &Workload, change: &PendingChange) -> Option<MemberChange> {
     let record = workload.record();
     let is_update = match change {
         PendingChange::UpdateSpec(_, manifest, revision) => {
             revision.hash_for(manifest) != *workload.desired_hash()
+                || old_limits(workload, change).is_some()
                 || workload.release().is_some() && !keeps_generation(record, manifest, revision)
         }
         PendingChange::RetryUpdate(_) | PendingChange::Action(_, WorkloadAction::Rebuild) => true,

@@ -24,7 +24,7 @@ pub use managed_images::ManagedImages;
 pub use migration::EngineMigration;
 pub use one_off::OneOffRun;
 pub use quiesce::Quiesce;
-pub use release::{MemberChange, ReleaseMember, ReleaseStage, UndoTarget};
+pub use release::{MemberChange, OldLimits, ReleaseMember, ReleaseStage, UndoTarget};
 pub use resources::{AppliedResources, ResourceUpdate};
 pub use restart_history::RestartHistory;
 pub use revision::DesiredRevision;

@@ -1,7 +1,8 @@
 //! The persisted state that ties a workload's update to those of other workloads.
 
-use crate::domain::ids::{SnapshotId, WorkloadKey};
+use crate::domain::ids::{SnapshotId, SpecHash, WorkloadKey};
 use crate::domain::record::RollbackTarget;
+use crate::domain::spec::Resources;
 
 /// A workload's part in a release: updates within one application that succeed or fail together.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -12,6 +13,19 @@ pub struct ReleaseMember {
     pub change: MemberChange,
     /// How far the release has come for the workload.
     pub stage: ReleaseStage,
+    /// Set if the release changes the resource limits of a container that it keeps.
+    pub old_limits: Option<OldLimits>,
+}
+
+/// The resource limits that a container has until its release switches, and again if that fails.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct OldLimits {
+    /// The container's spec hash.
+    pub spec_hash: SpecHash,
+    /// The generation that the container ran with these limits.
+    pub generation: u64,
+    /// The limits.
+    pub limits: Resources,
 }
 
 /// A release's change to one of its members.
@@ -19,7 +33,7 @@ pub struct ReleaseMember {
 pub enum MemberChange {
     /// The workload is new, and is stopped if the release fails.
     Created,
-    /// The workload gets a new container, and is rolled back if the release fails.
+    /// The workload gets a new container or new limits, and is rolled back if the release fails.
     Updated,
     /// The cluster has pruned the workload. It is stopped when the other members are updated, and
     /// started again if the release fails.

@@ -24,7 +24,13 @@ impl Workload {
         } else {
             &container.resources.limits
         };
-        self.with_assigned_cpus(limits)
+        self.with_assigned_cpus(self.held_limits(&container.spec_hash).unwrap_or(limits))
+    }
+
+    /// Returns the resource limits with which the next container is created.
+    pub(super) fn next_limits(&self) -> Resources {
+        let held = self.held_limits(self.next_hash());
+        self.with_assigned_cpus(held.unwrap_or(&self.next_manifest().spec.resources))
     }
 
     /// Returns the resource limits that the workload should have now.
@@ -143,7 +149,7 @@ impl Workload {
             AppliedResources { limits, resized: true, unconfirmed: None, retry_at: None };
         let uses_desired_spec = slot == Slot::Current && container.spec_hash == desired_hash;
         let is_retry = self.fallback() == Some(Fallback::Previous) && !self.update_in_backoff();
-        if uses_desired_spec && is_retry {
+        if uses_desired_spec && is_retry && !self.is_resized_by_release() {
             // The engine has now accepted the resource limits that it rejected earlier, so clear
             // the failed update that recorded the rejection.
             self.record.edit().errors.failed_update = None;
@@ -212,7 +218,8 @@ impl Workload {
     /// Advances `observed_generation` once the container matches the desired generation, whether it
     /// was recreated or kept.
     pub(super) fn update_observed_generation(&mut self) {
-        let resize_pending = self.needs_resize() || self.update_in_backoff();
+        let resize_pending =
+            self.needs_resize() || self.update_in_backoff() || self.has_old_limits();
         let is_resizing = self.record.pre_resize_manifest.is_some();
         if is_resizing && !resize_pending && self.pending_resize(Slot::Current).is_none() {
             // Drop the manifest that was saved for undoing a change of resource limits, now that

@@ -89,9 +89,8 @@ impl Workload {
     /// Returns the manifest to create the next container from, including its assigned CPUs.
     pub fn manifest_for_create(&self) -> Arc<WorkloadManifest> {
         let mut manifest = self.next_manifest().clone();
-        if self.assigned_cpus.is_some() {
-            let limits = self.with_assigned_cpus(&manifest.spec.resources);
-            Arc::make_mut(&mut manifest).spec.resources = limits;
+        if self.assigned_cpus.is_some() || self.held_limits(self.next_hash()).is_some() {
+            Arc::make_mut(&mut manifest).spec.resources = self.next_limits();
         }
         manifest
     }

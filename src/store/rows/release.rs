@@ -2,14 +2,26 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::domain::ids::WorkloadKey;
-use crate::domain::record::{MemberChange, ReleaseMember, ReleaseStage};
+use super::resources::LimitsRow;
+use crate::domain::ids::{SpecHash, WorkloadKey};
+use crate::domain::record::{MemberChange, OldLimits, ReleaseMember, ReleaseStage};
 
 #[derive(Serialize, Deserialize, PartialEq)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct ReleaseMemberRow {
     id: u64,
     change: ChangeRow,
     stage: StageRow,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    old_limits: Option<OldLimitsRow>,
+}
+
+#[derive(Serialize, Deserialize, PartialEq)]
+#[serde(rename_all = "camelCase")]
+struct OldLimitsRow {
+    spec_hash: String,
+    generation: u64,
+    limits: LimitsRow,
 }
 
 #[derive(Serialize, Deserialize, PartialEq)]
@@ -44,6 +56,11 @@ impl ReleaseMemberRow {
                 ReleaseStage::Superseded => StageRow::Superseded,
                 ReleaseStage::Failed(cause) => StageRow::Failed(cause.clone()),
             },
+            old_limits: member.old_limits.as_ref().map(|old| OldLimitsRow {
+                spec_hash: old.spec_hash.to_string(),
+                generation: old.generation,
+                limits: LimitsRow::from_domain(&old.limits),
+            }),
         }
     }
 
@@ -61,6 +78,11 @@ impl ReleaseMemberRow {
                 StageRow::Superseded => ReleaseStage::Superseded,
                 StageRow::Failed(cause) => ReleaseStage::Failed(cause),
             },
+            old_limits: self.old_limits.map(|old| OldLimits {
+                spec_hash: SpecHash::new(old.spec_hash),
+                generation: old.generation,
+                limits: old.limits.into_domain(),
+            }),
         }
     }
 }

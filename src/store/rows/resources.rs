@@ -21,7 +21,7 @@ pub(crate) struct AppliedResourcesRow {
 
 #[derive(Serialize, Deserialize, PartialEq, Default)]
 #[serde(rename_all = "camelCase")]
-struct LimitsRow {
+pub(super) struct LimitsRow {
     #[serde(skip_serializing_if = "is_default")]
     cpus_milli: Option<u32>,
     #[serde(skip_serializing_if = "is_default")]
@@ -59,7 +59,7 @@ impl AppliedResourcesRow {
 }
 
 impl LimitsRow {
-    fn from_domain(limits: &Resources) -> Self {
+    pub(super) fn from_domain(limits: &Resources) -> Self {
         Self {
             cpus_milli: limits.cpus_milli,
             cpu_shares: limits.cpu_shares,
@@ -71,7 +71,7 @@ impl LimitsRow {
         }
     }
 
-    fn into_domain(self) -> Resources {
+    pub(super) fn into_domain(self) -> Resources {
         Resources {
             cpus_milli: self.cpus_milli,
             cpu_shares: self.cpu_shares,

@@ -262,6 +262,11 @@ fn full_record(number: u64) -> WorkloadRecord {
             id: 2,
             change: MemberChange::Created,
             stage: ReleaseStage::Failed(WorkloadKey::parse("shop/api").unwrap()),
+            old_limits: Some(crate::domain::record::OldLimits {
+                spec_hash: container_record(number).spec_hash,
+                generation: 1,
+                limits: container_record(number).resources.limits,
+            }),
         })),
         requests: Requests {
             stop: Some(StopRequest {

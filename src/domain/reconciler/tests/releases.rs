@@ -224,6 +224,35 @@ fn wait_for_a_job_fails_the_release_unless_the_job_is_a_member() {
 }
 
 #[test]
+fn new_limits_switch_fail_and_retry_with_the_release() {
+    let db = |mib: u64| member_with("db:1", |spec| spec.resources.memory_bytes = Some(mib << 20));
+    let limit = |world: &World| {
+        let id = world.container_id("db");
+        world.engine.model.find(id.as_str()).unwrap().limits.memory_bytes.unwrap() >> 20
+    };
+    for failing in ["api", "db"] {
+        for mut world in worlds_with(&[member("api:1"), db(64)]) {
+            delay_pull(&mut world, "api:2");
+            deploy(&mut world, &[member("api:2"), db(8)]);
+            world.exit("db", 1);
+            world.advance(MINUTE);
+            assert_eq!((limit(&world), cause(&world, "api")), (64, None));
+            world.release_responses();
+            assert_eq!((limit(&world), running(&world).as_str()), (8, "api:2 db:1"));
+            world.exit(failing, 137);
+            world.crash_and_restart();
+            world.advance(2 * MINUTE);
+            assert_eq!((limit(&world), running(&world).as_str()), (64, "api:1 db:1"));
+            assert_eq!(cause(&world, "db").as_deref(), Some(failing));
+            world.advance(5 * MINUTE);
+            assert_eq!((limit(&world), running(&world).as_str()), (8, "api:2 db:1"));
+            let rollout = &world.status_of("db").rollout;
+            assert_eq!((rollout.phase, &rollout.failed_update), (RolloutPhase::Complete, &None));
+        }
+    }
+}
+
+#[test]
 fn member_that_keeps_failed_updates_stays() {
     let db = |image| member_with(image, |spec| spec.update.on_failure = OnUpdateFailure::Keep);
     for failing in ["api", "db"] {

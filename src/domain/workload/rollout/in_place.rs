@@ -3,17 +3,59 @@
 //!
 //! Only a cluster's rollout and a release wait for this. The record says that a verification is
 //! due, so a restarted agent begins it again.
+//!
+//! A member of a release gets its new limits when the release switches, and its old ones if that
+//! fails.
 
+use crate::domain::ids::SpecHash;
+use crate::domain::record::OldLimits;
 use crate::domain::runtime::Health;
+use crate::domain::spec::Resources;
 use crate::domain::time::BootInstant;
 use crate::domain::timing::Context;
 use crate::domain::workload::Workload;
 
 impl Workload {
+    fn old_limits(&self) -> Option<&OldLimits> {
+        self.release()?.old_limits.as_ref()
+    }
+
+    /// Returns true if the workload's release keeps its container, but changes the limits.
+    pub(in crate::domain::workload) fn is_resized_by_release(&self) -> bool {
+        let new = &self.record.manifest.spec.resources;
+        self.old_limits().is_some_and(|old| {
+            old.spec_hash == self.desired_hash
+                && self.with_assigned_cpus(&old.limits) != self.with_assigned_cpus(new)
+        })
+    }
+
+    /// Returns the limits from before the release, if a container with `hash` must have them now.
+    pub(in crate::domain::workload) fn held_limits(&self, hash: &SpecHash) -> Option<&Resources> {
+        let old = self.old_limits().filter(|old| old.spec_hash == *hash)?;
+        let is_held = !self.is_release_switching()
+            && self.record.observed_generation != self.record.generation
+            && (*hash != self.desired_hash || self.is_resized_by_release());
+        is_held.then_some(&old.limits)
+    }
+
+    /// Returns true if the workload's new limits wait for its release, or were rolled back.
+    pub(in crate::domain::workload) fn has_old_limits(&self) -> bool {
+        self.held_limits(&self.desired_hash).is_some()
+    }
+
+    /// Makes the container get its old limits again once the release is no longer switching.
+    pub(super) fn roll_back_limits(&mut self) {
+        let old = self.old_limits().filter(|_| self.is_resized_by_release());
+        if let Some(generation) = old.map(|old| old.generation) {
+            self.record.edit().observed_generation = generation;
+        }
+    }
+
     /// Requires the container to work for a whole verification period from now on.
     pub(in crate::domain::workload) fn verify_in_place(&mut self) {
         self.rollout.in_place_verified_at = None;
-        if self.is_from_cluster() && !self.record.runs.in_place_unverified {
+        let is_awaited = self.is_from_cluster() || self.is_resized_by_release();
+        if is_awaited && !self.record.runs.in_place_unverified {
             self.record.edit().runs.in_place_unverified = true;
         }
     }

@@ -50,6 +50,7 @@ impl Workload {
                 (self.fallback() == Some(Fallback::Crashed) || self.is_in_open_release())
                     && has_run
                     && !self.is_pruned()
+                    && !self.has_old_limits()
                     && !self.update_in_backoff()
                     && self.is_up_to_date()
             }

@@ -57,7 +57,7 @@ impl Workload {
     /// Returns the record for the workload's new container, which will be created under `name`.
     pub fn new_container_record(&self, name: ContainerName) -> ContainerRecord {
         let record = &self.record;
-        let limits = self.with_assigned_cpus(&self.next_manifest().spec.resources);
+        let limits = self.next_limits();
         let takes_over = record.observed_generation == 0
             && record.manifest.takes_over_snapshot_data()
             && !record.pulls_image();

@@ -94,7 +94,8 @@ impl Workload {
     pub(super) fn lacks_desired_version(&self) -> bool {
         !self.current_has_desired_spec()
             && (self.record.current.is_some()
-                || self.record.observed_generation != self.record.generation)
+                || self.record.observed_generation != self.record.generation
+                    && !self.is_resized_by_release())
     }
 
     /// Returns true if the workload may prepare its new version, but must not start it yet. A
@@ -130,7 +131,8 @@ impl Workload {
             && !self.needs_inspect(Slot::Current)
             && !self.is_being_stopped()
             && !self.awaits_probe_result(context)
-            && self.health_failure().is_none();
+            && self.health_failure().is_none()
+            && !(self.is_resized_by_release() && self.record.runs.in_place_unverified);
         self.is_release_switching()
             && self.current_has_desired_spec()
             && self.record.current.as_ref().is_some_and(|current| current.stable)
@@ -140,7 +142,8 @@ impl Workload {
     /// Returns true if the workload's own update has failed, which must now fail its release.
     pub fn fails_release(&self) -> bool {
         let has_failed_to_start = self.record.backoff.failures > 0
-            && (self.record.current.is_none() || self.current_has_desired_spec());
+            && (self.record.current.is_none() || self.current_has_desired_spec())
+            && !self.has_old_limits();
         self.is_in_open_release()
             && !self.is_pruned()
             && (self.update_in_backoff() || self.kept_update().is_some() || has_failed_to_start)
@@ -148,12 +151,16 @@ impl Workload {
 
     /// Returns true if the workload's failed update was changed, or is to be retried at once.
     pub fn requests_release_retry(&self) -> bool {
-        self.release_failure().is_some() && self.waits_for_release()
+        self.release_failure().is_some()
+            && (self.waits_for_release() || self.has_old_limits() && !self.update_in_backoff())
     }
 
     /// Returns true if the workload has no version to run, because its release has failed.
     pub fn is_stopped_by_release(&self) -> bool {
-        self.release().is_some() && self.record.current.is_none() && self.update_in_backoff()
+        self.release().is_some()
+            && self.record.current.is_none()
+            && self.update_in_backoff()
+            && !self.is_resized_by_release()
     }
 
     /// Returns true if the workload was pruned, but the release that replaces it is not running.
@@ -202,7 +209,7 @@ impl Workload {
     /// Returns true if a failed release leaves the workload without a container.
     fn has_nothing_to_return_to(&self) -> bool {
         let is_new = self.member_change() == Some(MemberChange::Created);
-        if self.never_ran() {
+        if self.never_ran() && !self.is_resized_by_release() {
             let is_old = self.record.current.is_some() && !self.current_has_desired_spec();
             return is_new || !is_old && self.record.observed_generation != self.record.generation;
         }
@@ -274,7 +281,11 @@ impl Workload {
 
     /// Lets the workload replace its container, because all members are ready.
     pub fn switch_with_release(&mut self) {
+        if self.has_old_limits() {
+            self.verify_in_place();
+        }
         self.set_release_stage(ReleaseStage::Switching);
+        self.update_observed_generation();
         // The check may be days old.
         self.rollout.preflight_generation = None;
     }
@@ -285,6 +296,7 @@ impl Workload {
             self.roll_back();
             self.rollout.reset_checks();
         }
+        self.roll_back_limits();
         self.set_release_stage(ReleaseStage::Preparing);
     }
 
@@ -297,7 +309,8 @@ impl Workload {
             false if failure.reason.is_empty() => failure_of_other(&failure.cause).into(),
             false => Message::from(failure_of_other(&failure.cause) + ": ").then(&failure.reason),
         };
-        let has_run = self.current_has_desired_spec() && !self.never_ran();
+        let has_run =
+            self.current_has_desired_spec() && !self.never_ran() && !self.is_resized_by_release();
         let container = self.container_id(Slot::Current).filter(|_| is_cause && has_run).cloned();
         let is_rejected = self.record.backoff.rejections > 0;
         if self.is_verifying_rollout() && self.keeps_failed_update() {
@@ -311,8 +324,12 @@ impl Workload {
             }
         } else if self.has_nothing_to_return_to() {
             self.remove_new_version();
+        } else if self.is_resized_by_release() && !self.forbids_rollback(self.current_spec()) {
+            self.roll_back_limits();
+            self.forget_kept_update();
         }
-        if self.lacks_desired_version() && !self.update_in_backoff() {
+        self.set_release_stage(ReleaseStage::Failed(failure.cause.clone()));
+        if (self.lacks_desired_version() || self.has_old_limits()) && !self.update_in_backoff() {
             let outcome = match reason {
                 reason if is_cause && is_rejected => UpdateFailure::Rejected(reason),
                 reason if has_run && (is_cause || self.may_not_run_twice()) => {
@@ -330,7 +347,6 @@ impl Workload {
             }
         }
         self.dependencies.revoke_admission();
-        self.set_release_stage(ReleaseStage::Failed(failure.cause.clone()));
     }
 
     /// Queues the container of a workload that has no old version for removal.
@@ -340,8 +356,12 @@ impl Workload {
         let record = self.record.edit();
         (record.observed_generation, record.runs.last_exit) = (0, None);
         record.backoff = Backoff::default();
-        // The failure is recorded again, now as that of a version that is not kept.
-        if let Some(failed) = &mut record.errors.failed_update
+        self.forget_kept_update();
+    }
+
+    /// Lets the failure be recorded again, now as that of a version that is not kept.
+    fn forget_kept_update(&mut self) {
+        if let Some(failed) = &mut self.record.edit().errors.failed_update
             && failed.fallback == Fallback::Kept
         {
             failed.attempts = failed.attempts.saturating_sub(1);
@@ -373,7 +393,8 @@ impl Workload {
 
     /// Makes the workload independent of its release. A stable container completes its update.
     pub fn leave_release(&mut self) {
-        if self.is_stopped_by_release() {
+        let is_retried = self.fallback() == Some(Fallback::Previous) && !self.update_in_backoff();
+        if self.is_stopped_by_release() || self.is_resized_by_release() && is_retried {
             let errors = &mut self.record.edit().errors;
             (errors.failed_update, errors.current) = (None, Message::default());
         }

@@ -232,7 +232,10 @@ impl Workload {
         let failed = self.next_failed_update(failure, failed, context);
         self.record.edit().errors.failed_update = None;
         // Schedule no retry if the existing container already matches the manifest.
-        if self.needs_update() || self.release().is_some() && self.lacks_desired_version() {
+        if self.needs_update()
+            || self.release().is_some() && self.lacks_desired_version()
+            || self.has_old_limits()
+        {
             self.record.edit().errors.failed_update = Some(Box::new(failed));
         }
     }

@@ -114,7 +114,8 @@ impl Workload {
     /// removal, which completes an update.
     /// A member of a release keeps that container until all members are stable.
     pub(in crate::domain::workload) fn mark_stable(&mut self) {
-        let is_desired = self.current_has_desired_spec();
+        // New limits are verified with their release.
+        let is_desired = self.current_has_desired_spec() && !self.is_resized_by_release();
         let Some(current) = self.edit_container(Slot::Current) else { return };
         // Persist the container's stable flag, although that costs one write per stable start.
         // Otherwise, after an agent crash, a container that exited in the meantime would look as if
