@@ -98,8 +98,9 @@ pub struct Run {
     /// the container has a host port. Such a container may have to give the port back, however long
     /// it has run.
     pub may_return_port: bool,
-    /// True if the run was last published as part of a release that could still fail.
-    pub is_in_release: bool,
+    /// True if the run was last published as a release's new version, which is removed even if it
+    /// is stable when the release fails, is superseded or is given up.
+    pub may_fail_with_release: bool,
     /// When the agent first reported the container as running after its last start.
     pub published_at: Option<u64>,
     /// When the agent asked the engine to stop the container. Cleared if the agent reports the
@@ -518,7 +519,7 @@ impl World {
             stable,
             was_paused: false,
             may_return_port: false,
-            is_in_release: false,
+            may_fail_with_release: false,
             published_at: None,
             stop_requested_at: None,
             exit: None,

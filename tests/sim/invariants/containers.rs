@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bargee::domain::ids::{ContainerId, OperationId, Uid};
 use bargee::domain::protocol::{Effect, Operation, OperationKind, Signal};
-use bargee::domain::record::{ContainerRecord, Desired, Entry, WorkloadRecord};
+use bargee::domain::record::{ContainerRecord, Desired, Entry, MemberChange, WorkloadRecord};
 use bargee::domain::runtime::{ContainerState, Health};
 use bargee::domain::spec::OnUpdateFailure;
 use bargee::domain::spec::hash::{spec_hash, without_generation};
@@ -218,7 +218,7 @@ impl World {
             || !works
             || run.was_paused
             || run.may_return_port
-            || run.is_in_release
+            || run.may_fail_with_release
             || !run.started_by_agent
             || !run.was_observed_stable(self.now)
             || replaced
@@ -246,8 +246,10 @@ impl World {
                 if let Some(run) = run.filter(|run| run.exit.is_none()) {
                     run.may_return_port = has_ports && status.rollout.is_verifying;
                     let record = self.store.durable.records.get(&status.uid);
-                    run.is_in_release = record.is_some_and(|record| record.release.is_some())
-                        && status.rollout.phase != bargee::domain::status::RolloutPhase::Complete;
+                    let member = record.and_then(|record| record.release.as_ref());
+                    run.may_fail_with_release = member.is_some_and(|member| {
+                        status.rollout.is_verifying || member.change == MemberChange::Created
+                    });
                     if run.stop_requested_at.take().is_some() {
                         // The container keeps running although it was signaled to stop, so the
                         // agent must again observe it long enough to count as stable.
