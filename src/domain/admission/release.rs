@@ -91,6 +91,9 @@ fn old_limits(workload: &Workload, change: &PendingChange) -> Option<OldLimits> 
 /// that keep the container, only limits can be rolled back, so the others count only for a member.
 fn member_change(workload: &Workload, change: &PendingChange) -> Option<MemberChange> {
     let record = workload.record();
+    // The node has verified a release without the workload, unless it is still a pruned member.
+    let was_pruned = record.assignment.as_ref().is_some_and(|it| it.pruned);
+    let is_new = was_pruned && !workload.is_pruned() || workload.is_new_member();
     let is_update = match change {
         PendingChange::UpdateSpec(_, manifest, revision) => {
             revision.hash_for(manifest) != *workload.desired_hash()
@@ -98,13 +101,14 @@ fn member_change(workload: &Workload, change: &PendingChange) -> Option<MemberCh
                 || workload.release().is_some() && !keeps_generation(record, manifest, revision)
         }
         PendingChange::RetryUpdate(_) | PendingChange::Action(_, WorkloadAction::Rebuild) => true,
-        PendingChange::Assign(_, new, _) => {
-            let old = record.assignment.as_ref().filter(|_| record.desired == Desired::Running)?;
-            return (new.pruned && !old.pruned).then_some(MemberChange::Pruned);
+        PendingChange::Assign(_, new, _) if new.pruned => {
+            // A new member is no part of the release that a failure returns to, so it stops at once.
+            let must_stay = record.desired == Desired::Running && !was_pruned && !is_new;
+            return must_stay.then_some(MemberChange::Pruned);
         }
+        PendingChange::Assign(_, new, _) => was_pruned && is_new && !new.controls.stopped,
         _ => false,
     };
-    let is_new = workload.release().is_some_and(|it| it.change == MemberChange::Created);
     is_update.then_some(if is_new { MemberChange::Created } else { MemberChange::Updated })
 }
 

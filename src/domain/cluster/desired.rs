@@ -47,7 +47,7 @@ pub struct ClusterWorkload {
     /// The workload's unique ID, which does not change on updates.
     pub uid: Uid,
     /// Starts at 1 and increases with each change to `manifest`, the digest in `pinned`,
-    /// `placement` or `staged`.
+    /// `placement` or `staged`, and when a release prunes the workload or brings it back.
     pub generation: u64,
     /// The manifest as [`WorkloadManifest::json`], which does not include the placement.
     pub manifest: String,
@@ -105,10 +105,30 @@ impl ClusterWorkload {
         self.rollout.release.map_or(MemberChange::Updated, |release| release.change)
     }
 
+    /// Returns true if the latest generation stops the instances, so that they can be removed.
+    pub fn is_pruned(&self) -> bool {
+        self.member_change() == MemberChange::Pruned
+    }
+
+    /// Returns true if the workload is being removed from all nodes at once, without a release.
+    pub fn is_deleted(&self) -> bool {
+        self.deletion.is_some() && !self.is_pruned()
+    }
+
+    /// Returns the record of a new generation that prunes the workload in the release `number`.
+    pub fn pruned(&self, number: u64, never_stable: bool) -> Self {
+        let release = Some(Membership { number, change: MemberChange::Pruned });
+        Self {
+            generation: self.generation + 1,
+            rollout: RolloutControls { release, never_stable, ..RolloutControls::default() },
+            deletion: Some(Deletion::default()),
+            ..self.clone()
+        }
+    }
+
     /// Returns true if the workload is no part of the last completed release before its own.
     pub fn is_new_in_release(&self) -> bool {
-        let change = self.member_change();
-        change == MemberChange::Added || change == MemberChange::Pruned && self.rollout.never_stable
+        self.member_change() == MemberChange::Added || self.is_pruned() && self.rollout.never_stable
     }
 
     /// Returns the number of replicas and their settings, if the workload has a fixed number.
@@ -429,8 +449,7 @@ pub struct RolloutControls {
     pub accepted_failure: Option<Token>,
     /// The failure for which the leader created this generation, under `onFailure: rollback`.
     pub rolled_back: Option<Failure>,
-    /// The release that created this generation or pruned the workload. Without one, the workload
-    /// is rolled out alone.
+    /// The release that created this generation. Without one, the workload is rolled out alone.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub release: Option<Membership>,
     /// True if the release prunes a workload that no completed release has had, so that neither an

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::view::ClusterView;
-use crate::domain::cluster::desired::{ClusterDocuments, WorkloadDocument};
+use crate::domain::cluster::desired::{ClusterDocuments, ParsedWorkload, WorkloadDocument};
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::secret;
 use crate::domain::cluster::transaction::Entry;
@@ -41,7 +41,8 @@ pub fn preview(view: &ClusterView, documents: &ClusterDocuments) -> Vec<Workload
 /// the stable generation, to which nodes may return.
 pub fn users(view: &ClusterView) -> BTreeMap<SecretKey, BTreeSet<String>> {
     let mut users = BTreeMap::<_, BTreeSet<_>>::new();
-    for (key, workload) in view.workloads().iter().filter(|it| it.1.stored.deletion.is_none()) {
+    let may_run = |it: &ParsedWorkload| it.stored.deletion.is_none() || view.is_rolling_out(it);
+    for (key, workload) in view.workloads().iter().filter(|it| may_run(it.1)) {
         let stable = view.rollout(key).and_then(|rollout| rollout.stable.as_ref());
         let generations = stable.into_iter().chain([workload]);
         for (secret, _) in generations.flat_map(|it| it.manifest.secret_refs()) {

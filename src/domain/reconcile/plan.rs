@@ -323,6 +323,9 @@ fn plan_current(workload: &Workload, inputs: &PlanContext) -> Decision {
     {
         return plan_stop(workload, Slot::Current, now).unwrap_or(Decision::RestartDone);
     }
+    if workload.awaits_return() {
+        return Decision::Nothing;
+    }
     if workload.revision_to_recreate().is_some() {
         if workload.record().next.is_some() && workload.will_not_restart(inputs.context) {
             return RELEASE_RESERVED_NAME;

@@ -61,13 +61,17 @@ pub fn application(
 }
 
 /// Sums the rollouts of workloads of one application, except for those that are being removed.
+/// Pruned ones count while they have a rollout of their own.
 fn sum(
     view: &ClusterView,
     workloads: Vec<&ParsedWorkload>,
     role: Role,
 ) -> Option<wire::ClusterRelease> {
     let key = workloads.first()?.manifest.key.application.to_string();
-    let active = workloads.into_iter().filter(|workload| workload.stored.deletion.is_none());
+    let active = workloads.into_iter().filter(|it| {
+        it.stored.deletion.is_none()
+            || view.rollout(&it.manifest.key).is_some_and(|it| it.only_prunes)
+    });
     let members: Vec<_> = active.filter_map(|it| Member::of(view, it, role, 0)).collect();
     let statuses: Vec<_> = members.iter().map(|member| (member.key, &member.status)).collect();
     let status = staged::sum(&statuses)?;

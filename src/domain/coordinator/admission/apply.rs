@@ -216,6 +216,10 @@ fn update(
         }
         workload.set_placement(placement.clone(), policy.stop_after_disconnect);
     }
+    if existing.stored.is_pruned() && workload.generation == existing.stored.generation {
+        workload.generation += 1;
+        workload.rollout = RolloutControls::default();
+    }
     if workload.generation != existing.stored.generation {
         workload.retain_placements_of(rollout::revisions(view, existing, None).into_keys());
     }

@@ -3,21 +3,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Proposal;
-use crate::domain::cluster::desired::{
-    ClusterWorkload, Deletion, MemberChange, Membership, ParsedWorkload, RolloutControls,
-};
+use crate::domain::cluster::desired::{ClusterWorkload, MemberChange, Membership, RolloutControls};
 use crate::domain::cluster::keys::ObjectKey;
-use crate::domain::coordinator::rollout::members;
-use crate::domain::coordinator::view::{ClusterView, Strategy};
+use crate::domain::coordinator::view::ClusterView;
 use crate::domain::ids::{DnsLabel, WorkloadKey, format_names};
 use crate::domain::protocol::{Applied, Change, Rejection};
 
 type Members = BTreeMap<WorkloadKey, (ClusterWorkload, MemberChange)>;
 
-/// Returns the membership with which a request tells [`group`] what it does to a workload.
-pub(super) fn unnumbered(change: MemberChange) -> Option<Membership> {
-    Some(Membership { number: 0, change })
-}
+/// The release number of a pruned workload until [`group`] has chosen one.
+const UNNUMBERED: u64 = 0;
 
 /// Returns the workload's record after a release has pruned it.
 pub(super) fn prune(
@@ -25,17 +20,14 @@ pub(super) fn prune(
     key: &WorkloadKey,
     old: &ClusterWorkload,
 ) -> ClusterWorkload {
-    let mut record = ClusterWorkload { deletion: Some(Deletion::default()), ..old.clone() };
-    record.rollout.release = unnumbered(MemberChange::Pruned);
-    record.rollout.never_stable = is_new(view, key);
-    record
+    old.pruned(UNNUMBERED, is_new(view, key))
 }
 
-/// Returns true if no completed release has had the workload.
+/// Returns true if the workload exists, but the last completed release lacks it.
 fn is_new(view: &ClusterView, key: &WorkloadKey) -> bool {
-    view.workloads().get(key).is_some_and(|it| {
-        it.stored.is_new_in_release()
-            && (it.stored.deletion.is_some() || view.rollout(key).is_some())
+    view.workloads().get(key).is_some_and(|it| match view.is_rolling_out(it) {
+        true => it.stored.is_new_in_release(),
+        false => it.stored.is_pruned(),
     })
 }
 
@@ -67,7 +59,6 @@ pub(super) fn group(view: &ClusterView, proposal: &mut Proposal) -> Result<(), R
         for (key, (mut record, change)) in members {
             record.rollout.release = (!is_first).then_some(Membership { number, change });
             record.rollout.paused = paused;
-            record.rollout.never_stable &= change == MemberChange::Pruned;
             proposal.put_workload(&key, &record)?;
         }
     }
@@ -80,22 +71,12 @@ fn classify(
     key: &WorkloadKey,
     record: &ClusterWorkload,
 ) -> Option<MemberChange> {
-    let marked = |change| record.rollout.release == unnumbered(change);
     match view.workloads().get(key) {
-        _ if record.one_off.is_some() => None,
-        _ if record.deletion.is_some() => {
-            marked(MemberChange::Pruned).then_some(MemberChange::Pruned)
-        }
+        _ if record.one_off.is_some() || record.is_deleted() => None,
         None => Some(MemberChange::Added),
-        Some(old) if old.stored.deletion.is_some() && is_new(view, key) => {
-            Some(MemberChange::Added)
-        }
         Some(old) if old.stored.generation == record.generation => None,
-        _ if marked(MemberChange::Added) || is_new(view, key) => Some(MemberChange::Added),
-        // The nodes have lost the workload, or are about to, so it has nothing to return to.
-        Some(old) if old.stored.deletion.is_some() && !members::awaits_release(view, old) => {
-            Some(MemberChange::Added)
-        }
+        _ if record.is_pruned() => Some(MemberChange::Pruned),
+        Some(old) if old.stored.is_deleted() || is_new(view, key) => Some(MemberChange::Added),
         _ => Some(MemberChange::Updated),
     }
 }
@@ -108,24 +89,21 @@ fn take_over(
     members: &mut Members,
     proposal: &mut Proposal,
 ) {
-    let is_unfinished = |it: &ParsedWorkload| {
-        let rollout = view.rollout(&it.manifest.key).filter(|_| it.stored.deletion.is_none());
-        rollout.is_some_and(|rollout| rollout.strategy != Strategy::Revert)
-    };
     let mut seen = BTreeSet::new();
     let changed = members.keys().filter_map(|key| view.workloads().get(key));
-    let changed = changed.filter(|it| is_unfinished(it) && seen.insert(it.release_id()));
+    let changed = changed.filter(|it| view.is_rolling_out(it) && seen.insert(it.release_id()));
     let others: Vec<_> = changed.flat_map(|it| view.release_members(it)).collect();
     let mut names = Vec::new();
     for other in others {
         let key = &other.manifest.key;
         let mut record = records.get(key).unwrap_or(&other.stored).clone();
         let change = record.member_change();
-        let is_updated = record.deletion.is_none() && is_unfinished(other);
-        if members.contains_key(key) || !is_updated && change != MemberChange::Pruned {
+        if members.contains_key(key) || record.is_deleted() || !view.is_rolling_out(other) {
             continue;
         }
-        if is_updated {
+        if record.is_pruned() {
+            record = prune(view, key, &record);
+        } else {
             record.generation += 1;
             record.rollout = RolloutControls::default();
             let (uid, generation) = (record.uid.clone(), record.generation);

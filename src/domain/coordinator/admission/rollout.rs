@@ -27,7 +27,10 @@ pub(super) fn act(
         }
         (RolloutTarget::Application(name), _) => of_application(view, name)?,
         (RolloutTarget::Workload(key), _) => {
-            let named = actions::find_active(view, key)?;
+            let pruned = view.workloads().get(key).filter(|it| it.stored.is_pruned());
+            let has_generation = matches!(action, RolloutAction::Undo { to: Some(_), .. });
+            let pruned = pruned.or(view.retired().get(key)).filter(|_| !has_generation);
+            let named = pruned.map_or_else(|| actions::find_active(view, key), Ok)?;
             let stable = view.rollout(key).and_then(|rollout| rollout.stable.as_ref());
             // Any other generation than the stable one is like a deploy of this workload alone.
             if let RolloutAction::Undo { to: Some(to), .. } = action
@@ -51,10 +54,6 @@ fn with_retired<'a>(view: &'a ClusterView, member: &'a ParsedWorkload) -> Vec<&'
     view.release_members(member).into_iter().chain(retired).collect()
 }
 
-fn is_unfinished(view: &ClusterView, workload: &ParsedWorkload) -> bool {
-    workload.stored.deletion.is_none() && view.rollout(&workload.manifest.key).is_some()
-}
-
 /// Returns the members of the application's unfinished releases, or else of its latest one.
 fn of_application<'a>(
     view: &'a ClusterView,
@@ -66,13 +65,13 @@ fn of_application<'a>(
         return Err(Rejection::NotFound(format!("application {name} not found in the cluster")));
     }
     let number = |it: &ParsedWorkload| it.stored.rollout.release.map(|release| release.number);
-    let unfinished = all.iter().filter(|it| is_unfinished(view, it));
+    let unfinished = all.iter().filter(|it| view.is_rolling_out(it));
     let mut numbers: BTreeSet<_> = unfinished.map(|it| number(it)).collect();
     if numbers.is_empty() {
         numbers.insert(view.latest_release(name));
     }
     let members = all.into_iter().filter(|it| match number(it) {
-        None => is_unfinished(view, it),
+        None => view.is_rolling_out(it),
         some => numbers.contains(&some),
     });
     let members: Vec<_> = members.collect();
@@ -93,9 +92,9 @@ fn set_paused(
 ) -> Result<Proposal, Rejection> {
     let verb = if paused { "paused" } else { "resumed" };
     let mut staged = members.to_vec();
-    staged.retain(|it| is_unfinished(view, it) && view.staged_rollout(&it.manifest.key).is_some());
+    staged.retain(|it| view.is_rolling_out(it) && view.staged_rollout(&it.manifest.key).is_some());
     if staged.is_empty() {
-        let mut unfinished = members.iter().filter(|it| is_unfinished(view, it));
+        let mut unfinished = members.iter().filter(|it| view.is_rolling_out(it));
         let rollout = unfinished.find_map(|it| view.rollout(&it.manifest.key));
         let obstacle = match rollout.map(|rollout| rollout.strategy) {
             Some(Strategy::Revert) => "all nodes are returning to the last completed generation",
@@ -148,23 +147,25 @@ fn undo(view: &ClusterView, members: &[&ParsedWorkload]) -> Result<Proposal, Rej
     if !kept.is_empty() {
         return commit(view, kept);
     }
-    let is_unfinished = members.iter().any(|member| is_unfinished(view, member));
+    let is_unfinished = members.iter().any(|member| view.is_rolling_out(member));
+    let (absent, members): (Vec<&ParsedWorkload>, Vec<_>) =
+        members.iter().copied().partition(|member| member.stored.rollout.never_stable);
+    if members.is_empty() {
+        let text = format!("{} cannot return, because no completed release had it", names(&absent));
+        return Err(Rejection::Conflict(text));
+    }
     let undone = members.iter().map(|member| {
         let (key, manifest) = (&member.manifest.key, Arc::clone(&member.manifest));
         match member.stored.member_change() {
             MemberChange::Updated => {
                 restore(view, member, None, !is_unfinished && members.len() == 1)
             }
-            _ if member.stored.is_new_in_release() => {
-                let mut record = release::prune(view, key, &member.stored);
-                // All nodes return to the stable release at once, so nothing needs the workload.
-                if record.rollout.never_stable {
-                    record.rollout = RolloutControls::default();
-                }
+            MemberChange::Added => {
+                let record = release::prune(view, key, &member.stored);
                 let message = format!("removing {key}, whose volumes are kept");
                 Ok(Undone { record, manifest, change: Change::Removed, message })
             }
-            _ => bring_back(view, member, is_unfinished),
+            _ => Ok(bring_back(view, member)),
         }
     });
     commit(view, undone.collect::<Result<_, _>>()?)
@@ -186,30 +187,17 @@ fn revert_kept(view: &ClusterView, member: &ParsedWorkload) -> Option<Undone> {
     })
 }
 
-/// Cancels the removal of a pruned workload. Once its release is complete, its instances may be
-/// gone, so the undo adds it in batches.
-fn bring_back(
-    view: &ClusterView,
-    member: &ParsedWorkload,
-    is_unfinished: bool,
-) -> Result<Undone, Rejection> {
-    let key = &member.manifest.key;
-    let mut undone = match view.rollout(key).and_then(|rollout| rollout.stable.as_ref()) {
-        Some(_) => restore(view, member, None, false)?,
-        None => Undone {
-            record: member.stored.clone(),
-            manifest: Arc::clone(&member.manifest),
-            change: Change::Created,
-            message: format!("restored {key}"),
-        },
+/// Returns a new generation of a pruned workload, with the manifest of its last completed one.
+fn bring_back(view: &ClusterView, member: &ParsedWorkload) -> Undone {
+    // A workload that is retired, or never had an instance, has no revisions.
+    let (mut record, manifest) = match restore(view, member, None, false) {
+        Ok(earlier) => (earlier.record, earlier.manifest),
+        Err(_) => (member.stored.clone(), Arc::clone(&member.manifest)),
     };
-    (undone.record.deletion, undone.record.rollout) = (None, RolloutControls::default());
-    undone.change = Change::Created;
-    if !is_unfinished {
-        undone.record.generation = member.stored.generation + 1;
-        undone.record.rollout.release = release::unnumbered(MemberChange::Added);
-    }
-    Ok(undone)
+    (record.deletion, record.rollout) = (None, RolloutControls::default());
+    record.generation = member.stored.generation + 1;
+    let message = format!("restored {}", manifest.key);
+    Undone { record, manifest, change: Change::Created, message }
 }
 
 /// Returns a new generation with the manifest and placement of generation `to`. The default is the

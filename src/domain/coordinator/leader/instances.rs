@@ -12,8 +12,7 @@ use crate::domain::cluster::assignment::{
 };
 use crate::domain::cluster::desired::{Deletion, ParsedWorkload};
 use crate::domain::coordinator::dependencies::Holds;
-use crate::domain::coordinator::rollout::members::{self, Pruning};
-use crate::domain::coordinator::rollout::{self, Target};
+use crate::domain::coordinator::rollout::{self, Target, members};
 use crate::domain::coordinator::scheduler::{self, NodeLoad};
 use crate::domain::coordinator::view::{ClusterView, NodeView, PlacedInstance};
 use crate::domain::ids::{InstanceId, NodeName, Uid, WorkloadKey};
@@ -69,7 +68,7 @@ impl InstancePlanner<'_> {
         for workload in candidates.filter_map(|workload| self.view.for_new_instance(workload)) {
             let stored = &workload.stored;
             let awaits_node_choice = stored.one_off.is_some() && scheduler::has_selector(workload);
-            if stored.deletion.is_none()
+            if !stored.is_deleted()
                 && !awaits_node_choice
                 && !scheduler::awaits_confirm(self.view, workload)
                 && self.placer.allows(workload, self.name)
@@ -102,16 +101,15 @@ impl InstancePlanner<'_> {
         let Some(workload) = self.view.workloads().get(&old.workload) else {
             return if self.must_remove(id) { remove(FORCED) } else { keep(old.clone()) };
         };
-        let (hold, deletion) = (self.holds.get(&old.workload), workload.stored.deletion);
-        let pruning = members::pruning(self.view, workload, self.name, self.node);
-        if deletion.is_some()
-            && pruning.is_none_or(|pruning| pruning == Pruning::Remove)
-            && !hold.is_some_and(|hold| hold.removal.contains_key(self.name))
-        {
-            return deletion.and_then(remove);
-        }
         let instance = &self.node.instances[id];
         let placed = PlacedInstance { node_name: self.name, node: self.node, id, instance };
+        let (hold, is_pruned) = (self.holds.get(&old.workload), workload.stored.is_pruned());
+        let deletion = workload.stored.deletion;
+        let deletion =
+            deletion.filter(|_| !is_pruned || members::is_obsolete(self.view, workload, placed));
+        if deletion.is_some() && !hold.is_some_and(|hold| hold.removal.contains_key(self.name)) {
+            return deletion.and_then(remove);
+        }
         let awaits_removal = rollout::awaits_removal(self.view, workload, placed);
         if deletion.is_none()
             && scheduler::excludes(workload, self.name, self.node)
@@ -132,6 +130,12 @@ impl InstancePlanner<'_> {
             || hold.is_some_and(|hold| hold.update.contains_key(self.name));
         let placed = Some(placed).filter(|_| !keeps_manifest);
         let mut new = match placed.map(|placed| rollout::target(self.view, workload, placed)) {
+            // The instance keeps its manifest, which the node runs again if the release fails.
+            Some(Target::Latest) if is_pruned => {
+                let (uid, generation) = (workload.stored.uid.clone(), workload.stored.generation);
+                Assignment { uid, generation, pruned: true, ..self.refresh(old) }
+            }
+            Some(Target::Absent) => Assignment { pruned: true, ..self.refresh(old) },
             Some(Target::Latest) => self.reassign(old, workload),
             Some(Target::Stable(stable)) => self.reassign(old, stable),
             Some(Target::Unchanged) => self.refresh(old),
@@ -149,13 +153,10 @@ impl InstancePlanner<'_> {
             false => workload.stored.controls_at(self.name, new.generation),
         };
         rollout::set_options(self.view, workload, self.name, Some(old), &mut new);
-        new.pruned = pruning == Some(Pruning::Stop) || pruning.is_some() && old.pruned;
         new.controls.stopped |= new.pruned;
         // A pruned instance leaves its host ports and memory to the workloads that replace it.
         if new.pruned {
             new.allocation = Allocation::default();
-        } else if let Some(manifest) = old.pruned.then(|| self.view.manifest_of(&new)).flatten() {
-            new.allocation = Allocation::of(&manifest);
         }
         keep(new)
     }

@@ -11,7 +11,7 @@ use self::subscription::Subscription;
 use super::dependencies::{self, Holds};
 use super::secrets;
 use super::view::{ClusterView, assignee};
-use crate::domain::cluster::desired::{MemberChange, Placement};
+use crate::domain::cluster::desired::Placement;
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::transaction::{Entry, ValuePool, batches};
 use crate::domain::ids::{DnsLabel, InstanceId, NodeName, WorkloadKey};
@@ -140,8 +140,7 @@ impl Leader {
                 }
                 Key::Batch(key) => {
                     self.changed_workloads.insert(key.clone());
-                    let rollout = view.staged_rollout(key).filter(|_| !is_pruned(view, key));
-                    match rollout {
+                    match view.staged_rollout(key) {
                         Some(rollout) => {
                             let batch = rollout.batch.iter();
                             let nodes =
@@ -305,5 +304,5 @@ impl Leader {
 }
 
 fn is_pruned(view: &ClusterView, key: &WorkloadKey) -> bool {
-    view.workloads().get(key).is_some_and(|it| it.stored.member_change() == MemberChange::Pruned)
+    view.workloads().get(key).is_some_and(|it| it.stored.is_pruned())
 }

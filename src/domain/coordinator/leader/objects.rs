@@ -39,7 +39,7 @@ impl Leader {
             if stored.deletion.is_some() {
                 // Only assigned instances count. A node that reports the name without an assignment
                 // may run a later workload, which a store restored from a backup does not know.
-                if view.instances_of(&key).next().is_none() {
+                if view.instances_of(&key).next().is_none() && !view.is_rolling_out(workload) {
                     let retired = retire(stored).map(|record| Entry::json(&object, &record));
                     writes.push(retired.unwrap_or_else(|| Entry::absent(&object)));
                     self.due_workloads.insert(key);
@@ -88,20 +88,22 @@ impl Leader {
 
 /// Returns the record that a pruned workload leaves behind, so that its release can be undone.
 fn retire(stored: &ClusterWorkload) -> Option<ClusterWorkload> {
-    let mut record = (!stored.rollout.never_stable).then(|| stored.clone())?;
+    let mut record = stored.clone();
     let release = record.rollout.release.as_mut().filter(|it| it.change == MemberChange::Pruned)?;
     release.change = MemberChange::Retired;
     Some(record)
 }
 
-/// Returns the deletions of the retired records that no undo can reach anymore, because their
-/// release has no other member, and the application has a later release or is gone.
+/// Returns the deletions of the retired records that no undo can reach anymore, because no
+/// completed release had them, or their release has no other member and the application has a
+/// later release or is gone.
 pub(super) fn delete_retired(view: &ClusterView) -> Vec<Entry> {
     let obsolete = view.retired().iter().filter(|(key, retired)| {
         let number = retired.release_id().map(|(_, number)| number);
-        view.release_members(retired).is_empty()
-            && (view.latest_release(&key.application) != number
-                || view.workloads().keys().all(|other| other.application != key.application))
+        retired.stored.rollout.never_stable
+            || view.release_members(retired).is_empty()
+                && (view.latest_release(&key.application) != number
+                    || view.workloads().keys().all(|other| other.application != key.application))
     });
     obsolete.map(|(key, _)| Entry::absent(&Key::Object(ObjectKey::Workload(key.clone())))).collect()
 }

@@ -141,10 +141,13 @@ impl Rollouts {
             if *first_member(view, &key) != key {
                 continue;
             }
+            if view.retired().contains_key(&key) {
+                self.plan_removal(view, &key, &mut writes);
+            }
             // The revisions of a workload that is missing stay, because it may only be unreadable.
             let Some(workload) = view.workloads().get(&key) else { continue };
             let before = writes.progress.len() + writes.objects.len();
-            if workload.stored.deletion.is_some() {
+            if workload.stored.is_deleted() {
                 self.plan_removal(view, &key, &mut writes);
             } else if let Some(wait) = plan_step(view, workload, previous, now, random, &mut writes)
             {

@@ -2,7 +2,7 @@
 
 use super::{Skip, has_latest, instance_on, members};
 use crate::domain::cluster::assignment::Allocation;
-use crate::domain::cluster::desired::{MemberChange, ParsedWorkload};
+use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::coordinator::scheduler::{Mismatch, NodeLoad};
 use crate::domain::coordinator::view::{ClusterView, NodeView};
 use crate::domain::ids::NodeName;
@@ -42,7 +42,7 @@ fn lacks_room(
         let Some(old) = instance_on(view, member, name).and_then(|it| it.assignment()) else {
             continue;
         };
-        if member.stored.member_change() == MemberChange::Pruned {
+        if member.stored.is_pruned() {
             is_behind |= !old.pruned;
         } else if member.stored.deletion.is_none() {
             is_behind |= !has_latest(member, old);

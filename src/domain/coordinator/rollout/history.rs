@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::failure_message;
 use crate::domain::cluster::assignment::Assignment;
-use crate::domain::cluster::desired::{MemberChange, ParsedWorkload};
+use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::image::PinnedImage;
 use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::revision::{Batch, Outcome, Revision};
@@ -64,7 +64,7 @@ pub(in crate::domain::coordinator) fn revisions(
             .filter(|_| generation == stored.generation),
         outcome,
     };
-    let is_added = stored.member_change() == MemberChange::Added;
+    let is_added = stored.is_new_in_release();
     if !all.contains_key(&stored.generation) {
         let batch = view.get::<Batch>(&Key::Batch(workload.manifest.key.clone()));
         let failed = batch.and_then(|batch| Some(batch.failure?.generation));

@@ -1,11 +1,15 @@
 //! Decides when a node gets the workloads that a release adds, and loses those that it prunes.
+//!
+//! Pruning is a generation like any other, whose instances are stopped. They are removed only when
+//! the node can no longer return to a release that has them.
 
-use super::{NodeProgress, blocker, instance_on, is_released};
+use super::{NodeProgress, Target, blocker, failure_message, has_latest, instance_on, target};
 use crate::domain::cluster::assignment::Instance;
 use crate::domain::cluster::desired::{MemberChange, ParsedWorkload};
 use crate::domain::coordinator::scheduler::{self, NodeLoad};
-use crate::domain::coordinator::view::{ClusterView, NodeView, Strategy};
+use crate::domain::coordinator::view::{ClusterView, NodeView, PlacedInstance};
 use crate::domain::ids::NodeName;
+use crate::domain::report::UpdateState;
 
 fn is_added(workload: &ParsedWorkload) -> bool {
     workload.stored.member_change() == MemberChange::Added
@@ -14,15 +18,27 @@ fn is_added(workload: &ParsedWorkload) -> bool {
 /// Returns true if the workload's release adds it to the node. Replicas may go to any other node.
 pub(super) fn is_added_to(workload: &ParsedWorkload, name: &NodeName, node: &NodeView) -> bool {
     is_added(workload)
-        && workload.stored.deletion.is_none()
         && workload.stored.replicas().is_none()
         && scheduler::selects(workload, name, node)
 }
 
-/// Returns false if the workload is new in a release that the node does not get yet.
+/// Returns false if the node gets no new instance of the workload, because the release that the
+/// node is to run lacks the workload.
 pub(crate) fn admits(view: &ClusterView, workload: &ParsedWorkload, name: &NodeName) -> bool {
+    let (stored, rollout) = (&workload.stored, view.rollout(&workload.manifest.key));
+    if stored.is_pruned() {
+        let has_release = |member: &ParsedWorkload| {
+            let assigned = instance_on(view, member, name).and_then(|it| it.assignment());
+            assigned.is_some_and(|it| has_latest(member, it))
+        };
+        // The leader no longer counts replicas, so it must not add any.
+        return stored.replicas().is_none()
+            && scheduler::has_selector(workload)
+            && rollout.is_some_and(|it| it.stable.is_some() && !it.is_in_batch(name))
+            && !view.release_members(workload).into_iter().any(has_release);
+    }
     !is_added(workload)
-        || view.rollout(&workload.manifest.key).is_none_or(|rollout| rollout.is_in_batch(name))
+        || rollout.is_none_or(|rollout| rollout.is_in_batch(name))
             && blocker(view, workload, name).is_none()
 }
 
@@ -56,10 +72,8 @@ pub(crate) fn competitors<'a>(
 
 /// Returns true if `instance` belongs to a workload that the release of `member` prunes.
 fn is_pruned_by(view: &ClusterView, member: &ParsedWorkload, instance: &Instance) -> bool {
-    view.workloads().get(instance.workload()).is_some_and(|other| {
-        other.stored.member_change() == MemberChange::Pruned
-            && other.release_id() == member.release_id()
-    })
+    let other = view.workloads().get(instance.workload());
+    other.is_some_and(|other| other.stored.is_pruned() && other.release_id() == member.release_id())
 }
 
 /// Returns true if the node gets an instance of an added workload as soon as it gets the release.
@@ -91,60 +105,69 @@ pub(super) fn progress(
     })
 }
 
-/// How far the removal of a pruned workload has come on one node.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Pruning {
-    /// The node runs the previous release.
-    Keep,
-    /// The node has the release, but may return or have returned to the previous one.
-    Stop,
-    /// The rollout is complete, and the node has verified the release.
-    Remove,
-}
-
-/// Returns true if the workload is pruned by a release that some nodes do not get yet.
+/// Returns true if the workload is pruned by a release whose rollout is unfinished.
 pub(crate) fn awaits_release(view: &ClusterView, workload: &ParsedWorkload) -> bool {
-    workload.stored.member_change() == MemberChange::Pruned
-        && view.release_members(workload).into_iter().any(|member| {
-            let rollout = view.rollout(&member.manifest.key);
-            member.stored.deletion.is_none()
-                && rollout.is_some_and(|rollout| rollout.strategy != Strategy::Revert)
-        })
+    workload.stored.is_pruned() && view.is_rolling_out(workload)
 }
 
-/// Returns what happens to a workload's instance on one node, or `None` unless it is pruned.
-pub(crate) fn pruning(
+/// Returns true if a node has stopped a pruned instance, or has never created it.
+pub(super) fn has_stopped(placed: PlacedInstance) -> bool {
+    match placed.node.trusted_report(placed.id) {
+        Some(report) => report.status.as_ref().is_some_and(|it| it.update == UpdateState::Stopped),
+        None => placed.node.is_up_to_date(),
+    }
+}
+
+/// Returns the instances on the node of `placed` that belong to the release that has pruned
+/// `workload`, or to a later one.
+fn successors<'a>(
+    view: &'a ClusterView,
+    workload: &'a ParsedWorkload,
+    placed: PlacedInstance<'a>,
+) -> impl Iterator<Item = (&'a ParsedWorkload, PlacedInstance<'a>)> {
+    placed.node.instances.iter().filter_map(move |(id, instance)| {
+        let other = view.workloads().get(&instance.assignment()?.workload)?;
+        let ((application, number), own) = (other.release_id()?, workload.release_id()?);
+        (application == own.0 && number >= own.1 && other.stored.deletion.is_none())
+            .then_some((other, PlacedInstance { id, instance, ..placed }))
+    })
+}
+
+/// Returns true if a completed release has pruned the workload, but something keeps the instance's
+/// node from getting that release or a later one.
+pub(super) fn is_still_needed(
     view: &ClusterView,
     workload: &ParsedWorkload,
-    name: &NodeName,
-    node: &NodeView,
-) -> Option<Pruning> {
-    if workload.stored.member_change() != MemberChange::Pruned {
-        return None;
-    }
-    let placed = view.assignment_on(&workload.manifest.key, name);
-    let is_stopped = placed.and_then(|placed| placed.assignment()).is_some_and(|it| it.pruned);
-    if !is_stopped && (node.is_pinned() || blocker(view, workload, name).is_some()) {
-        return Some(Pruning::Keep);
-    }
-    let (mut has_release, mut is_final) = (is_stopped, !awaits_release(view, workload));
-    let members = view.release_members(workload).into_iter();
-    for member in members.filter(|member| member.stored.deletion.is_none()) {
-        if let Some(placed) = instance_on(view, member, name) {
-            let progress = super::progress(view, member, placed);
-            is_final &= matches!(progress, NodeProgress::Updated | NodeProgress::Stopped);
-            has_release |= is_released(view, member, placed);
-        } else if is_due(view, member, name) {
-            has_release |= admits(view, member, name);
-            is_final = false;
-        } else if is_added(member) && scheduler::selects(member, name, node) {
-            // The node gets the replacement when it returns or is uncordoned.
-            is_final &= node.is_up() && (!node.is_cordoned() || member.stored.replicas().is_some());
-        }
-    }
-    Some(match (is_final, has_release) {
-        (true, _) => Pruning::Remove,
-        (false, true) => Pruning::Stop,
-        (false, false) => Pruning::Keep,
-    })
+    placed: PlacedInstance,
+) -> bool {
+    let is_behind = |(other, placed): (&ParsedWorkload, PlacedInstance)| {
+        let rollout = view.rollout(&other.manifest.key);
+        let completed = rollout.map_or(other.stored.generation, |it| it.completed);
+        placed.assignment().is_some_and(|it| it.generation < completed && !it.pruned)
+            && matches!(target(view, other, placed), Target::Unchanged)
+    };
+    workload.stored.is_pruned() && successors(view, workload, placed).any(is_behind)
+}
+
+/// Returns true if a pruned instance can be removed: its rollout is complete, and its node has
+/// verified that release or a later one. Until then, a failure on the node starts it again.
+pub(crate) fn is_obsolete(
+    view: &ClusterView,
+    workload: &ParsedWorkload,
+    placed: PlacedInstance,
+) -> bool {
+    let is_verified = |(other, placed): (&ParsedWorkload, PlacedInstance)| {
+        placed.assignment().zip(placed.trusted_status()).is_some_and(|(assigned, status)| {
+            (other.release_id() != workload.release_id() || has_latest(other, assigned))
+                && status.generation == assigned.generation
+                && matches!(status.update, UpdateState::Verified | UpdateState::Stopped)
+                && failure_message(placed).is_none()
+        })
+    };
+    let name = placed.node_name;
+    !view.is_rolling_out(workload)
+        && placed.assignment().is_some_and(|it| it.pruned)
+        && successors(view, workload, placed).all(is_verified)
+        && !view.release_members(workload).into_iter().any(|it| is_due(view, it, name))
+        && view.is_committed(name)
 }

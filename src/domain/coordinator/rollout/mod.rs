@@ -5,13 +5,13 @@
 use std::cmp::Ordering;
 
 use super::scheduler::{self, Mismatch};
-use super::view::{ClusterView, PlacedInstance, Strategy};
+use super::view::{ClusterView, PlacedInstance, RolloutView, Strategy};
 use crate::domain::cluster::assignment::{Assignment, placement_digest, version_digest};
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::keys::Key;
 use crate::domain::cluster::revision::Revision;
 use crate::domain::ids::NodeName;
-use crate::domain::report::{InstanceStatus, UpdateState};
+use crate::domain::report::UpdateState;
 use crate::domain::spec::OnUpdateFailure;
 use crate::domain::time::Millis;
 use crate::limits;
@@ -39,6 +39,8 @@ pub(super) enum Target<'a> {
     Latest,
     /// The last completed generation, which is given here.
     Stable(&'a ParsedWorkload),
+    /// None, because the last completed release lacks the workload. The instance is stopped.
+    Absent,
     /// The generation that the instance is already assigned.
     Unchanged,
 }
@@ -55,26 +57,44 @@ pub(super) fn target<'a>(
     if hold(view, workload, placed).is_some() || awaits_removal(view, workload, placed) {
         return Target::Unchanged;
     }
-    let rollout = view.rollout(&workload.manifest.key);
-    if rollout.is_none() && members::awaits_added(view, workload, placed.node_name, placed.node) {
-        return Target::Unchanged;
-    }
-    let Some(rollout) = rollout.filter(|rollout| !rollout.is_in_batch(placed.node_name)) else {
+    let Some(rollout) = view.rollout(&workload.manifest.key) else {
+        let waits = members::awaits_added(view, workload, placed.node_name, placed.node)
+            || members::is_still_needed(view, workload, placed);
+        return if waits { Target::Unchanged } else { Target::Latest };
+    };
+    if rollout.is_in_batch(placed.node_name) {
         return Target::Latest;
-    };
-    let Some(stable) = &rollout.stable else { return Target::Unchanged };
-    // An instance with a superseded generation keeps it until its batch, which saves a restart. A
-    // node that went offline before applying that generation must not start it when it returns.
-    let is_applied = |status: &InstanceStatus| status.generation == assignment.generation;
-    let is_withdrawn = !assignment.matches(&stable.stored)
-        && !placed.node.is_reachable()
-        && !placed.trusted_status().is_some_and(is_applied);
-    let keeps = match assignment.generation.cmp(&stable.stored.generation) {
-        Ordering::Greater => !is_withdrawn,
+    }
+    // An instance with a superseded generation keeps it until its batch, which saves a restart.
+    let keeps = match assignment.generation.cmp(&rollout.completed) {
+        Ordering::Greater => !is_withdrawn(view, rollout, placed),
         Ordering::Equal => false,
-        Ordering::Less => must_not_roll_back(view, stable, assignment),
+        Ordering::Less => {
+            rollout.stable.as_ref().is_some_and(|it| must_not_roll_back(view, it, assignment))
+        }
     };
-    if keeps { Target::Unchanged } else { Target::Stable(stable) }
+    match &rollout.stable {
+        Some(stable) if !keeps => Target::Stable(stable),
+        None if !keeps && workload.stored.is_new_in_release() => Target::Absent,
+        _ => Target::Unchanged,
+    }
+}
+
+/// Returns true if an instance's node went offline before it applied a superseded release, which it
+/// must not start when it returns. The answer is the same for all members.
+fn is_withdrawn(view: &ClusterView, rollout: &RolloutView, on: PlacedInstance) -> bool {
+    let is_pending = |key| {
+        let (placed, rollout) = (view.assignment_on(key, on.node_name)?, view.rollout(key)?);
+        let assignment = placed.assignment()?;
+        let differs = match &rollout.stable {
+            Some(stable) => assignment.pruned || !assignment.matches(&stable.stored),
+            None => !assignment.pruned,
+        };
+        let applied = placed.trusted_status().map(|status| status.generation);
+        let is_superseded = assignment.generation > rollout.completed;
+        Some(is_superseded && differs && applied != Some(assignment.generation))
+    };
+    !on.node.is_reachable() && rollout.members.iter().any(|key| is_pending(key) == Some(true))
 }
 
 /// Returns true if a new placement has dropped an instance's node, and the instance stays until a
@@ -129,6 +149,7 @@ pub(super) fn is_kept(
     placed: PlacedInstance,
 ) -> bool {
     workload.stored.rollout.rolled_back.is_some()
+        && !workload.stored.is_pruned()
         && placed.assignment().is_some_and(|it| must_not_roll_back(view, workload, it))
         && !still_runs(workload, placed)
 }
@@ -151,7 +172,8 @@ fn must_not_roll_back(
     assignment: &Assignment,
 ) -> bool {
     let revision = Key::Revision(assignment.workload.clone(), assignment.generation);
-    !assignment.matches(&stable.stored)
+    !assignment.pruned
+        && !assignment.matches(&stable.stored)
         && view.get::<Revision>(&revision).is_some_and(|it| it.outcome != Outcome::Complete)
         && (view.manifest_of(assignment))
             .is_some_and(|manifest| manifest.spec.update.on_failure == OnUpdateFailure::Keep)
@@ -261,7 +283,7 @@ pub(super) fn kept_generation(
         _ if is_choosing && skip(view, workload, placed).is_none() => None,
         Target::Latest => None,
         Target::Stable(stable) => Some(stable.stored.generation),
-        Target::Unchanged => Some(placed.assignment()?.generation),
+        Target::Absent | Target::Unchanged => Some(placed.assignment()?.generation),
     }
 }
 
@@ -286,7 +308,7 @@ pub(super) fn is_in_open_batch(
 fn has_latest(workload: &ParsedWorkload, assignment: &Assignment) -> bool {
     let stored = &workload.stored;
     (assignment.generation, &assignment.uid) == (stored.generation, &stored.uid)
-        && assignment.matches(stored)
+        && if stored.is_pruned() { assignment.pruned } else { assignment.matches(stored) }
 }
 
 /// Returns the instances that take part in the workload's rollout, sorted by node.
@@ -364,7 +386,14 @@ pub(super) fn progress(
         _ if !is_released(view, workload, placed) => {
             skip(view, workload, placed).map_or(NodeProgress::Waiting, NodeProgress::Skipped)
         }
-        Some((UpdateState::Verified, _)) => NodeProgress::Updated,
+        // A stopped instance proves nothing about the other members.
+        _ if is_assigned && stored.is_pruned() && members::has_stopped(placed) => {
+            match view.rollout(&workload.manifest.key).is_some_and(|it| it.only_prunes) {
+                true => NodeProgress::Updated,
+                false => NodeProgress::Stopped,
+            }
+        }
+        Some((UpdateState::Verified, _)) if !stored.is_pruned() => NodeProgress::Updated,
         Some((UpdateState::Stopped, seen)) if seen == stored.controls_on(placed.node_name) => {
             NodeProgress::Stopped
         }
@@ -384,7 +413,8 @@ fn is_awaited(view: &ClusterView, workload: &ParsedWorkload, name: &NodeName) ->
 
 /// Returns why the generation that an instance is assigned has failed on its node, if it has.
 pub(super) fn failure_message(placed: PlacedInstance<'_>) -> Option<&str> {
-    let (assigned, report) = (placed.assignment()?, placed.node.trusted_report(placed.id)?);
+    let assigned = placed.assignment().filter(|it| !it.pruned)?;
+    let report = placed.node.trusted_report(placed.id)?;
     let rejection = report.rejection.as_ref().filter(|it| it.generation == assigned.generation);
     let status = report.status.as_ref().filter(|it| it.generation == assigned.generation);
     let message = match (rejection, status.map(|status| &status.update)) {

@@ -12,12 +12,15 @@ use crate::domain::ids::{DnsLabel, InstanceId, NodeName, WorkloadKey};
 use crate::domain::time::Millis;
 
 /// The rollout of a workload's latest generation, until it is complete. All fields but `stable`
-/// are the same for the members of one release.
+/// and `completed` are the same for the members of one release.
 #[derive(Clone, PartialEq, Debug)]
 pub struct RolloutView {
     /// The workload with the number and manifest of its last completed generation, if the cluster
     /// store has one.
     pub stable: Option<ParsedWorkload>,
+    /// The number of the last completed generation, or 0. A workload that is new in its release has
+    /// one only if an earlier release has pruned it.
+    pub completed: u64,
     /// The current batch, once the leader has stored one.
     pub batch: Option<Arc<Batch>>,
     /// Which nodes get the latest generation.
@@ -28,6 +31,8 @@ pub struct RolloutView {
     pub soak: Millis,
     /// True if a member has `rollout.canary`.
     pub has_canary: bool,
+    /// True if all members are pruned, so that nodes have nothing to verify.
+    pub only_prunes: bool,
 }
 
 impl RolloutView {
@@ -53,6 +58,11 @@ impl ClusterView {
     /// Returns the unfinished rollout of the workload named `key`. A first generation has none.
     pub fn rollout(&self, key: &WorkloadKey) -> Option<&RolloutView> {
         self.rollouts.get(key)
+    }
+
+    /// Returns true if the workload has an unfinished rollout, which no removal has canceled.
+    pub fn is_rolling_out(&self, workload: &ParsedWorkload) -> bool {
+        !workload.stored.is_deleted() && self.rollouts.contains_key(&workload.manifest.key)
     }
 
     /// Returns the members of the workload's release, including pruned ones and those whose rollout
@@ -179,7 +189,7 @@ impl ClusterView {
                 changed.extend((!keys.contains(&key)).then(|| Key::Batch(key.clone())));
                 match stored.rollout.rolled_back {
                     _ if !self.rollouts.contains_key(&key) => {}
-                    _ if stored.deletion.is_some() => groups.push(vec![key]),
+                    _ if stored.is_deleted() => groups.push(vec![key]),
                     Some(_) => back.push(key),
                     None => forward.push(key),
                 }
@@ -191,25 +201,28 @@ impl ClusterView {
     /// Returns the workload's unfinished rollout, without the fields that its release determines.
     fn decode_rollout(&self, workload: &ParsedWorkload) -> Option<RolloutView> {
         let stored = &workload.stored;
-        let is_added = stored.member_change() == MemberChange::Added;
-        if stored.generation == 1 && !is_added {
+        let is_new = stored.is_new_in_release();
+        if stored.generation == 1 && !is_new {
             return None;
         }
         let revisions = self.revisions(workload);
-        let stable = match revisions.iter().rfind(|(_, one)| one.outcome == Outcome::Complete) {
+        let completed = revisions.iter().rfind(|(_, one)| one.outcome == Outcome::Complete);
+        let stable = match completed {
             Some((generation, _)) if *generation == stored.generation => return None,
-            Some((generation, one)) if !is_added => {
+            Some((generation, one)) if !is_new => {
                 self.at_generation(workload, *generation, &one.manifest, one.pinned.clone())
             }
             _ => None,
         };
         Some(RolloutView {
             stable,
+            completed: completed.map_or(0, |(generation, _)| *generation),
             batch: None,
             strategy: Strategy::Staged,
             members: Arc::from([]),
             soak: Millis(0),
             has_canary: false,
+            only_prunes: false,
         })
     }
 
@@ -224,12 +237,18 @@ impl ClusterView {
             Strategy::Staged
         };
         let batch = workloads().next().and_then(|first| self.decode_batch(first)).map(Arc::new);
-        let soak = workloads().map(|it| it.stored.policy.rollout.soak).max().unwrap_or_default();
-        let has_canary = workloads().any(|it| it.stored.policy.rollout.canary.is_some());
+        let only_prunes = workloads().all(|it| it.stored.is_pruned());
+        let policies = || {
+            let deciding = workloads().filter(|it| only_prunes || !it.stored.is_pruned());
+            deciding.map(|it| &it.stored.policy.rollout)
+        };
+        let soak = policies().map(|it| it.soak).max().unwrap_or_default();
+        let has_canary = policies().any(|it| it.canary.is_some());
         for key in members.iter() {
             let Some(rollout) = self.rollouts.get_mut(key) else { continue };
-            let (stable, batch, members) = (rollout.stable.take(), batch.clone(), members.clone());
-            *rollout = RolloutView { stable, batch, strategy, members, soak, has_canary };
+            (rollout.batch, rollout.members) = (batch.clone(), members.clone());
+            (rollout.strategy, rollout.soak) = (strategy, soak);
+            (rollout.has_canary, rollout.only_prunes) = (has_canary, only_prunes);
         }
     }
 
@@ -244,6 +263,9 @@ impl ClusterView {
     }
 
     fn equals_stable(&self, workload: &ParsedWorkload) -> bool {
+        if workload.stored.is_pruned() {
+            return workload.stored.rollout.never_stable;
+        }
         let stable = self.rollout(&workload.manifest.key).and_then(|it| it.stable.as_ref());
         stable.is_some_and(|old| {
             old.manifest.equals_except_compose(&workload.manifest)

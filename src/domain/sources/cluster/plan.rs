@@ -238,7 +238,7 @@ impl<'a> Candidate<'a> {
     fn is_new(&self) -> bool {
         let applied = self.existing.and_then(|workload| workload.record().assignment.as_ref());
         self.assignment.one_off.is_none()
-            && applied.is_none_or(|applied| {
+            && applied.map_or(!self.assignment.pruned, |applied| {
                 applied.generation != self.assignment.generation
                     || self.assignment.pruned && !applied.pruned
             })
@@ -254,6 +254,11 @@ impl<'a> Candidate<'a> {
         self.existing = existing;
         let key = existing.map_or(&self.assignment.workload, Workload::key);
         match (&parsed.manifest, existing) {
+            // A pruned workload is neither created nor updated, so its manifest cannot be rejected.
+            (_, None) if self.assignment.pruned => {}
+            (_, Some(workload)) if self.assignment.pruned => {
+                self.plan_controls(workload, self.assignment.generation, self.one_off());
+            }
             (Ok(manifest), _) if manifest.key != *key => {
                 self.reject_manifest(format!(
                     "the assigned manifest is for {}, not {key}",

@@ -73,6 +73,20 @@ impl Workload {
         self.member_change() == Some(MemberChange::Pruned)
     }
 
+    /// Returns true if the workload is no part of the release that a failure returns to.
+    pub fn is_new_member(&self) -> bool {
+        self.member_change() == Some(MemberChange::Created)
+    }
+
+    /// Returns true if a workload that an earlier release has pruned must not start its container
+    /// yet, because the release that adds it again is not ready.
+    pub fn awaits_return(&self) -> bool {
+        self.is_new_member()
+            && self.is_in_open_release()
+            && !self.is_release_switching()
+            && !self.may_be_running(Slot::Current)
+    }
+
     /// Returns the workload because of which this one's release has failed.
     pub fn release_failure(&self) -> Option<&WorkloadKey> {
         match &self.release()?.stage {
@@ -208,7 +222,7 @@ impl Workload {
 
     /// Returns true if a failed release leaves the workload without a container.
     fn has_nothing_to_return_to(&self) -> bool {
-        let is_new = self.member_change() == Some(MemberChange::Created);
+        let is_new = self.is_new_member();
         if self.never_ran() && !self.is_resized_by_release() {
             let is_old = self.record.current.is_some() && !self.current_has_desired_spec();
             return is_new || !is_old && self.record.observed_generation != self.record.generation;
@@ -319,7 +333,7 @@ impl Workload {
         } else if self.is_verifying_rollout() {
             self.roll_back();
             // The previous container of a new member belongs to a superseded release.
-            if self.member_change() == Some(MemberChange::Created) {
+            if self.is_new_member() {
                 self.remove_new_version();
             }
         } else if self.has_nothing_to_return_to() {

@@ -89,7 +89,7 @@ fn prune_spares_jobs_and_other_applications_and_a_dry_run_changes_nothing() {
             prune: true,
             ..Default::default()
         };
-        assert_eq!(accept(&a, ClusterRequest::Apply(request)), ["web 1 Created", "old 1 Removed"]);
+        assert_eq!(accept(&a, ClusterRequest::Apply(request)), ["web 1 Created", "old 2 Removed"]);
         assert_eq!(cluster.workloads() == before, dry_run);
     }
 }
@@ -235,7 +235,7 @@ fn scaling_replaces_the_first_replica_and_another_compose_project_is_rejected() 
     };
     assert_eq!(accept(&a, replica("db", "my_app", "db-1")), ["db 1 Created"]);
     assert!(matches!(reject(&a, replica("db", "my-app", "db-1")), Rejection::Conflict(_)));
-    assert_eq!(accept(&a, replica("db-1", "my_app", "db")), ["db-1 1 Created", "db 1 Removed"]);
+    assert_eq!(accept(&a, replica("db-1", "my_app", "db")), ["db-1 1 Created", "db 2 Removed"]);
 }
 
 #[test]
@@ -248,5 +248,5 @@ fn scaling_is_rejected_if_it_also_updates_a_workload_with_a_snapshot() {
     };
     accept(&a, replica("db", "db-1", "old"));
     assert!(matches!(reject(&a, replica("db-1", "db", "new")), Rejection::Conflict(_)));
-    assert_eq!(accept(&a, replica("db-1", "db", "old")), ["db-1 1 Created", "db 1 Removed"]);
+    assert_eq!(accept(&a, replica("db-1", "db", "old")), ["db-1 1 Created", "db 2 Removed"]);
 }

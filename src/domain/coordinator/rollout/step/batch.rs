@@ -88,7 +88,7 @@ impl<'a> Rollout<'a> {
         let mut chosen = BTreeSet::new();
         for selector in self.canaries() {
             let mut is_matched = false;
-            for member in self.members() {
+            for member in self.members().filter(|member| !self.is_replaced(member)) {
                 let is_host =
                     |name: &NodeName| self.matches(selector, name) && self.hosts(member, name);
                 let (failing, healthy): (Vec<&Candidate>, Vec<_>) = all
@@ -160,6 +160,7 @@ impl<'a> Rollout<'a> {
             && instances(self.view, member).next().is_none();
         let mut dependents = self.view.dependents_of(&member.manifest.key);
         (is_absent || !scheduler::has_selector(member))
+            && !member.stored.is_pruned()
             && dependents.any(|(it, _)| self.state.members.binary_search(&it.manifest.key).is_ok())
     }
 
@@ -184,6 +185,7 @@ impl<'a> Rollout<'a> {
         let mut health = Health::Stable;
         for (member, placed) in self.instances_on(name) {
             is_stopped &= member.stored.controls_on(name).stopped
+                || self.is_replaced(member)
                 || placed.trusted_status().is_some_and(|it| it.update == UpdateState::Stopped);
             health = match skip(view, member, placed) {
                 Some(Skip::AlreadyFailing) if health == Health::Stable => Health::Failing,

@@ -42,7 +42,8 @@ impl<'a> Rollout<'a> {
     }
 
     fn running_members(self) -> impl Iterator<Item = &'a ParsedWorkload> {
-        self.members().filter(|member| !member.stored.controls.stopped)
+        self.members()
+            .filter(|member| !member.stored.controls.stopped && !member.stored.is_pruned())
     }
 
     /// Returns the nodes that have verified the release while running `member`.

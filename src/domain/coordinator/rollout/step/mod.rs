@@ -83,8 +83,15 @@ impl<'a> Rollout<'a> {
         self.state.members.iter().filter_map(move |key| self.view.workloads().get(key))
     }
 
+    /// Returns true if the release prunes the member, and has others that nodes must verify.
+    fn is_replaced(self, member: &ParsedWorkload) -> bool {
+        member.stored.is_pruned() && !self.state.only_prunes
+    }
+
     fn policies(self) -> impl Iterator<Item = &'a RolloutPolicy> {
-        self.members().map(|member| &member.stored.policy.rollout)
+        self.members()
+            .filter(move |it| !self.is_replaced(it))
+            .map(|member| &member.stored.policy.rollout)
     }
 
     /// Returns how long a batch may take. A node may use the soak and all the time that
@@ -113,7 +120,11 @@ impl<'a> Rollout<'a> {
             return Step::RollBack(records);
         }
         let survey = &self.survey();
+        let has_connected = |name| self.view.nodes().get(name).is_some_and(|it| it.has_connected());
         match self.state.strategy {
+            _ if self.state.only_prunes && !survey.keys().copied().any(has_connected) => {
+                self.complete()
+            }
             Strategy::Revert if self.any(survey, NodeProgress::Updating) && !is_overdue => {
                 Step::Wait(Awaited::Revert)
             }
@@ -158,7 +169,8 @@ impl<'a> Rollout<'a> {
                     .iter()
                     .any(|(name, node)| scheduler::selects(member, name, node))
         };
-        !self.view.is_unconfirmed() && self.members().all(is_nowhere)
+        !self.view.is_unconfirmed()
+            && self.members().filter(|member| !self.is_replaced(member)).all(is_nowhere)
     }
 
     /// Returns true if no node has been given a member's generation, and several would get it at
@@ -282,7 +294,7 @@ impl<'a> Rollout<'a> {
         let fits = |it| scheduler::explain(self.view, it, &BTreeSet::new(), |_| false).is_none();
         let first_generations = self.members().filter(|member| {
             let stable = self.view.rollout(&member.manifest.key).and_then(|it| it.stable.as_ref());
-            member.stored.member_change() != MemberChange::Added
+            member.stored.member_change() == MemberChange::Updated
                 && instances(self.view, member).next().is_none()
                 && stable.is_none_or(|stable| !fits(stable) && fits(*member))
         });

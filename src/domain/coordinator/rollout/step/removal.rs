@@ -107,7 +107,9 @@ impl<'a> Rollout<'a> {
             _ => member.stored.replicas().map_or(usize::MAX, |replicas| replicas.count as usize),
         };
         let fits = |it| scheduler::explain(self.view, it, &hosts, |_| false).is_none();
-        hosts.len() + blocking < slots && self.view.for_new_instance(member).is_some_and(fits)
+        !member.stored.is_pruned()
+            && hosts.len() + blocking < slots
+            && self.view.for_new_instance(member).is_some_and(fits)
     }
 
     /// Returns a batch that removes the `leaving` instances from the first of their nodes. Nodes

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::{Rollout, open_failure};
 use crate::domain::cluster::desired::{
-    ClusterWorkload, Deletion, MemberChange, ParsedWorkload, RolloutControls,
+    ClusterWorkload, MemberChange, Membership, ParsedWorkload, RolloutControls,
 };
 use crate::domain::cluster::revision::Failure;
 use crate::domain::dependencies::cycle;
@@ -18,23 +18,23 @@ impl Rollout<'_> {
         let failure = open_failure(view, self.first)
             .filter(|_| self.rolls_back() && !self.first.stored.rollout.paused)?;
         let stable_of = |it: &ParsedWorkload| view.rollout(&it.manifest.key)?.stable.as_ref();
-        let mut pruned = view.release_members(self.first);
-        pruned.retain(|member| member.stored.member_change() == MemberChange::Pruned);
         let (mut records, mut dependencies) = (Vec::new(), BTreeMap::new());
-        for member in pruned.into_iter().chain(self.members().rev()) {
+        for member in self.members().rev() {
             let (key, stored) = (&member.manifest.key, &member.stored);
             let rolled_back = Some(Failure { generation: stored.generation, ..failure.clone() });
-            let (earlier, record) = match (stored.member_change(), stable_of(member)) {
-                _ if stored.is_new_in_release() => {
-                    let (deletion, rollout) = (Some(Deletion::default()), Default::default());
-                    (None, ClusterWorkload { deletion, rollout, ..stored.clone() })
+            let release = stored.rollout.release;
+            let (earlier, record) = match release.filter(|_| stored.is_new_in_release()) {
+                Some(release) => (None, stored.pruned(release.number, true)),
+                None => {
+                    // A pruned workload that never had an instance has no stable generation.
+                    let stable = stable_of(member).or(stored.is_pruned().then_some(member))?;
+                    let release =
+                        release.map(|it| Membership { change: MemberChange::Updated, ..it });
+                    let rollout = RolloutControls { release, ..Default::default() };
+                    (Some(stable), ClusterWorkload { rollout, ..revert(stored, stable) })
                 }
-                (MemberChange::Updated, None) => return None,
-                (_, None) => (Some(member), ClusterWorkload { deletion: None, ..stored.clone() }),
-                (_, Some(stable)) => (Some(stable), revert(stored, stable)),
             };
-            let release = stored.rollout.release.filter(|it| it.change == MemberChange::Updated);
-            let rollout = RolloutControls { rolled_back, release, ..Default::default() };
+            let rollout = RolloutControls { rolled_back, ..record.rollout.clone() };
             dependencies.insert(key, earlier.map(|it| &it.manifest.spec.depends_on));
             records.push((key.clone(), ClusterWorkload { rollout, ..record }));
         }

@@ -104,6 +104,23 @@ fn pruned_member_runs_until_the_switch_and_gets_its_port_back_after_a_failure() 
 }
 
 #[test]
+fn member_that_a_verified_release_has_pruned_returns_like_a_new_one() {
+    let (mut world, mut cluster) = stable_node(&["api:1", "ui:1"].map(member));
+    cluster.edit("api", |it| (it.pruned, it.controls.stopped) = (true, true));
+    cluster.assign(&member("ui:2")).send(&mut world);
+    world.advance(MINUTE);
+    world.engine.missing_images.push("ui:3".to_owned());
+    world.faults.hanging_calls.push("pull");
+    cluster.edit("api", |it| (it.pruned, it.controls.stopped) = (false, false));
+    cluster.assign(&member("ui:3")).send(&mut world);
+    assert_eq!(running(&world), "ui:2");
+    world.release_responses();
+    assert_eq!(running(&world), "api:1 ui:3");
+    world.exit("ui", 1);
+    assert_eq!(running(&world), "ui:2");
+}
+
+#[test]
 fn pruned_member_is_restarted_while_it_waits_and_returns_without_a_coordinator() {
     let on_port = |image| member_with(image, |spec| spec.ports = vec![tcp_port(80)]);
     let (mut world, mut cluster) = stable_node(&[on_port("old:1")]);

@@ -278,9 +278,14 @@ fn added_workload_follows_the_batches_and_an_undo_removes_it() {
     assert_eq!(cluster.node_images(), ["api:1 web:2", "web:1", "web:1", "web:1"]);
     cluster.sync("a");
     assert_eq!(cluster.node_images()[1..3], ["api:1 web:2", "web:1"]);
+    cluster.edit_settings("a", |node| node.pinned = true);
     cluster.undo_application();
-    assert_eq!(cluster.node_images(), ["web:1"; 4]);
-    assert_eq!(cluster.record("api").unwrap().deletion, Some(Deletion::default()));
+    assert_eq!(cluster.node_images(), ["api:1 web:2", "(api:1) web:1", "web:1", "web:1"]);
+    cluster.sync_all();
+    assert_eq!(cluster.node_images(), ["api:1 web:2", "web:1", "web:1", "web:1"]);
+    cluster.edit_settings("a", |node| node.pinned = false);
+    (0..2).for_each(|_| cluster.sync_all());
+    assert_eq!((&*cluster.node_images()[0], cluster.record("api")), ("web:1", None));
 }
 
 #[test]
@@ -296,6 +301,7 @@ fn added_workload_that_the_next_release_prunes_leaves_in_batches_and_never_retur
             true => cluster.undo_application(),
             false => cluster.report("a", "web", crashed()),
         }
+        cluster.sync_all();
         assert_eq!(cluster.node_images(), ["web:1"; 4]);
     }
 }
@@ -336,7 +342,7 @@ fn renamed_service_hands_over_its_port_in_batches_and_an_undo_brings_it_back() {
     cluster.undo_application();
     assert_eq!(
         (cluster.node_images(), cluster.id("a", "old")),
-        (["old:1"; 4].map(String::from), id)
+        (["old:1 (web:1)", "old:1", "old:1", "old:1"].map(String::from), id)
     );
     assert_eq!(cluster.assignment("a", "old").allocation.ports.len(), 1);
 
@@ -363,6 +369,57 @@ fn pruned_workload_stays_on_a_node_until_that_has_verified_the_release() {
     assert_eq!(cluster.node_images(), ["(api:1) web:2", "web:2", "(api:1) web:2", OLD]);
     cluster.report("a", "web", UpdateState::Verified);
     assert_eq!(cluster.node_images()[0], "web:2");
+}
+
+#[test]
+fn deploy_that_only_prunes_is_staged_and_can_be_paused_and_undone() {
+    let web = ("web", 1, ONE_BY_ONE);
+    let mut cluster = releasing(&[("api", 1, ONE_BY_ONE), web], &[web]);
+    assert_eq!(cluster.node_images(), ["(api:1) web:1", OLD, OLD, OLD]);
+    cluster.sync("a");
+    let pause = ClusterRequest::Rollout(key("api").into(), RolloutAction::Pause);
+    cluster.commit_request(&pause).unwrap();
+    cluster.sync_all();
+    assert_eq!(cluster.node_images(), ["(api:1) web:1", "(api:1) web:1", OLD, OLD]);
+    cluster.undo_application();
+    assert_eq!(cluster.node_images(), [OLD; 4]);
+}
+
+#[test]
+fn node_that_joins_during_a_rollout_gets_the_pruned_member_of_the_stable_release() {
+    let mut cluster = Cluster::new(&NODES[..3]);
+    cluster.deploy_all(&[("api", 1, ONE_BY_ONE), ("web", 1, ONE_BY_ONE)]);
+    cluster.sync_all();
+    cluster.deploy_all(&[("web", 2, ONE_BY_ONE)]);
+    cluster.connect("d");
+    cluster.settle();
+    assert_eq!(cluster.node_images(), ["(api:1) web:2", OLD, OLD, OLD]);
+}
+
+#[test]
+fn pruned_member_that_is_deployed_again_stays_stopped_until_its_batch() {
+    let [api, web] = ["api", "web"].map(|name| move |tag| (name, tag, ONE_BY_ONE));
+    let mut cluster = releasing(&[api(1), web(1)], &[web(2)]);
+    cluster.sync("a");
+    cluster.deploy_all(&[api(1), web(3)]);
+    assert_eq!(cluster.node_images(), ["api:1 web:3", "(api:1) web:2", OLD, OLD]);
+}
+
+#[test]
+fn pruned_member_stays_until_the_node_has_verified_a_later_release() {
+    let mut cluster = Cluster::new(&NODES);
+    cluster.deploy_all(&[("api", 1, ONE_BY_ONE), ("web", 1, ONE_BY_ONE)]);
+    cluster.sync_all();
+    cluster.take_down("d");
+    for tag in [2, 3] {
+        cluster.deploy_all(&[("web", tag, ONE_BY_ONE)]);
+        NODES[..3].iter().for_each(|name| cluster.sync(name));
+    }
+    cluster.connect("d");
+    cluster.report("d", "web", crashed());
+    assert_eq!(cluster.node_images()[3], "(api:1) web:3");
+    cluster.sync("d");
+    assert_eq!(cluster.node_images()[3], "web:3");
 }
 
 #[test]
@@ -397,7 +454,7 @@ fn cordoned_node_keeps_a_renamed_service_until_it_can_get_the_new_one() {
 fn record_of_a_pruned_workload_is_deleted_once_no_undo_can_reach_it() {
     let web = |tag| ("web", tag, ONE_BY_ONE);
     let mut cluster = releasing(&[("api", 1, ONE_BY_ONE), web(1)], &[web(1)]);
-    cluster.sync_all();
+    (0..2).for_each(|_| cluster.sync_all());
     assert_eq!(
         (cluster.node_images(), cluster.view.retired().len()),
         (["web:1"; 4].map(String::from), 1)
