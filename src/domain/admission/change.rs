@@ -9,7 +9,7 @@ use crate::domain::protocol::catalog::StoredCatalog;
 use crate::domain::protocol::{Change, WorkloadAction, Write};
 use crate::domain::record::{
     AppliedAssignment, AppliedChange, Backoff, Desired, DesiredRevision, EngineMigration, Fallback,
-    MemberChange, NextStart, OneOffRun, ReleaseMember, Retry, WorkloadRecord,
+    MemberChange, NextStart, OneOffRun, ReleaseMember, ReleaseStage, Retry, WorkloadRecord,
 };
 use crate::domain::spec::hash::needs_new_container;
 use crate::domain::spec::{
@@ -312,6 +312,14 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
             WorkloadAction::Stop => {
                 record.desired = Desired::Stopped;
                 set_stopped_locally(record, true);
+                // Unless the release itself stops a pruned member, its failure must not start it.
+                if let Some(member) =
+                    record.release.as_mut().filter(|_| record.assignment.is_none())
+                    && member.change == MemberChange::Pruned
+                    && member.stage != ReleaseStage::Switching
+                {
+                    member.change = MemberChange::Updated;
+                }
                 reset_backoff(record);
             }
             WorkloadAction::Remove => record.desired = Desired::Deleted,

@@ -181,7 +181,7 @@ impl ClusterSource {
         registries: &Registries,
         resources: &ResourceManager,
     ) -> Option<ChangeSet> {
-        if !self.schedule.take_due(cx.now()) || self.has_left || !Feature::Cluster.is_enabled() {
+        if !self.schedule.take_due(cx.now()) || !Feature::Cluster.is_enabled() {
             return None;
         }
         let changes = plan::follow_releases(cx);
@@ -189,7 +189,7 @@ impl ClusterSource {
             self.schedule.request();
             return Some(change_set(cx, changes));
         }
-        let snapshot = self.snapshot.as_ref()?;
+        let snapshot = self.snapshot.as_ref().filter(|_| !self.has_left)?;
         self.status.is_synced = true;
         let checked = self.check_head(snapshot.head.as_ref());
         let problem = checked.as_ref().err().map(|problem| {

@@ -114,18 +114,22 @@ pub(super) fn follow_releases(cx: &Cx) -> Vec<PendingChange> {
     let mut changes = Vec::new();
     for workload in cx.workloads.iter() {
         let record = workload.record();
-        let Some(applied) = record.assignment.as_ref().filter(|it| it.pruned) else { continue };
+        // After `bargee cluster leave`, the release goes on without an assignment.
+        let applied = record.assignment.as_ref();
+        if !applied.map_or(workload.is_pruned(), |it| it.pruned) {
+            continue;
+        }
+        let stopped_locally = applied.is_some_and(|it| it.stopped_locally);
         let has_failed = workload.release_failure().is_some();
         let action = match (record.desired, workload.stays_until_release()) {
             (Desired::Running, false) => WorkloadAction::Stop,
-            (Desired::Stopped, true) if has_failed && !applied.stopped_locally => {
-                WorkloadAction::Start
-            }
+            (Desired::Stopped, true) if has_failed && !stopped_locally => WorkloadAction::Start,
             _ => continue,
         };
         changes.push(PendingChange::Action(record.uid.clone(), action));
         // The action would otherwise count as a local request.
-        changes.push(PendingChange::Assign(record.uid.clone(), applied.clone(), record.one_off));
+        let assign = |it| PendingChange::Assign(record.uid.clone(), it, record.one_off);
+        changes.extend(applied.cloned().map(assign));
     }
     changes
 }

@@ -121,6 +121,22 @@ fn member_that_a_verified_release_has_pruned_returns_like_a_new_one() {
 }
 
 #[test]
+fn pruned_member_follows_its_release_after_the_node_has_left_the_cluster() {
+    let (mut world, mut cluster) = stable_node(&["api:1", "ui:1"].map(member));
+    world.engine.missing_images.push("ui:2".to_owned());
+    world.faults.hanging_calls.push("pull");
+    cluster.edit("api", |it| (it.pruned, it.controls.stopped) = (true, true));
+    cluster.assign(&member("ui:2")).send(&mut world);
+    world.send_request(Request::LeaveCluster);
+    world.release_responses();
+    assert_eq!(running(&world), "ui:2");
+    world.exit("ui", 1);
+    assert_eq!(running(&world), "api:1 ui:1");
+    world.request_action("api", WorkloadAction::Stop);
+    assert_eq!(running(&world), "ui:1");
+}
+
+#[test]
 fn pruned_member_is_restarted_while_it_waits_and_returns_without_a_coordinator() {
     let on_port = |image| member_with(image, |spec| spec.ports = vec![tcp_port(80)]);
     let (mut world, mut cluster) = stable_node(&[on_port("old:1")]);
