@@ -22,7 +22,7 @@ pub(crate) fn group_into_releases(cx: &Cx, source: Source, changes: &mut Vec<Pen
         let existing = change.uid().and_then(|uid| cx.workloads.get(uid));
         resized.extend(existing.and_then(|it| Some((it.uid().clone(), old_limits(it, change)?))));
         let (record, kind) = match (change, existing) {
-            (PendingChange::Insert(record), _) => (&**record, Some(MemberChange::Created)),
+            (PendingChange::Insert(record), _) => (&**record, Some(MemberChange::Added)),
             (_, Some(workload)) => (workload.record(), member_change(workload, change)),
             (_, None) => continue,
         };
@@ -109,7 +109,7 @@ fn member_change(workload: &Workload, change: &PendingChange) -> Option<MemberCh
         PendingChange::Assign(_, new, _) => was_pruned && is_new && !new.controls.stopped,
         _ => false,
     };
-    is_update.then_some(if is_new { MemberChange::Created } else { MemberChange::Updated })
+    is_update.then_some(if is_new { MemberChange::Added } else { MemberChange::Updated })
 }
 
 /// Adds the application's updates that are under way, and the rest of each failed release that has

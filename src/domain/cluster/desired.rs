@@ -456,6 +456,9 @@ pub struct RolloutControls {
     /// undo nor a rollback brings it back.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub never_stable: bool,
+    /// True if the workload was pruned and has no instance left. Its record only serves an undo.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub retired: bool,
 }
 
 /// A workload's part in a release: the workloads of one application that one request has changed.
@@ -468,18 +471,17 @@ pub struct Membership {
     pub change: MemberChange,
 }
 
-/// A release's change to one of its workloads.
+/// A release's change to one of its workloads, in a cluster or on a device.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 #[serde(rename_all = "camelCase")]
 pub enum MemberChange {
-    /// The workload has a new generation.
+    /// The workload has a new version. A failure returns it to the previous one.
     Updated,
-    /// The workload is no part of the previous release, so it has no stable generation.
+    /// The workload is no part of the previous release. A failure stops it.
     Added,
-    /// The workload is being removed, but stays on the nodes that run the previous release.
+    /// The workload is being removed. It runs until a node switches to the release, and again if
+    /// that fails.
     Pruned,
-    /// The workload was pruned and has no instance left. Its record only serves an undo.
-    Retired,
 }
 
 /// The options of a job that `bargee run` started. It runs on one node and is never rescheduled.

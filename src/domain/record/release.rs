@@ -1,5 +1,6 @@
 //! The persisted state that ties a workload's update to those of other workloads.
 
+pub use crate::domain::cluster::desired::MemberChange;
 use crate::domain::ids::{SnapshotId, SpecHash, WorkloadKey};
 use crate::domain::record::RollbackTarget;
 use crate::domain::spec::Resources;
@@ -26,18 +27,6 @@ pub struct OldLimits {
     pub generation: u64,
     /// The limits.
     pub limits: Resources,
-}
-
-/// A release's change to one of its members.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum MemberChange {
-    /// The workload is new, and is stopped if the release fails.
-    Created,
-    /// The workload gets a new container or new limits, and is rolled back if the release fails.
-    Updated,
-    /// The cluster has pruned the workload. It is stopped when the other members are updated, and
-    /// started again if the release fails.
-    Pruned,
 }
 
 /// How far a release has come for one of its members.

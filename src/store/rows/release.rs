@@ -46,7 +46,7 @@ impl ReleaseMemberRow {
         Self {
             id: member.id,
             change: match member.change {
-                MemberChange::Created => ChangeRow::Created,
+                MemberChange::Added => ChangeRow::Created,
                 MemberChange::Updated => ChangeRow::Updated,
                 MemberChange::Pruned => ChangeRow::Pruned,
             },
@@ -68,7 +68,7 @@ impl ReleaseMemberRow {
         ReleaseMember {
             id: self.id,
             change: match self.change {
-                ChangeRow::Created => MemberChange::Created,
+                ChangeRow::Created => MemberChange::Added,
                 ChangeRow::Updated => MemberChange::Updated,
                 ChangeRow::Pruned => MemberChange::Pruned,
             },

@@ -260,7 +260,7 @@ fn full_record(number: u64) -> WorkloadRecord {
         }],
         release: Some(Box::new(ReleaseMember {
             id: 2,
-            change: MemberChange::Created,
+            change: MemberChange::Added,
             stage: ReleaseStage::Failed(WorkloadKey::parse("shop/api").unwrap()),
             old_limits: Some(crate::domain::record::OldLimits {
                 spec_hash: container_record(number).spec_hash,

@@ -248,7 +248,7 @@ impl World {
                     let record = self.store.durable.records.get(&status.uid);
                     let member = record.and_then(|record| record.release.as_ref());
                     run.may_fail_with_release = member.is_some_and(|member| {
-                        status.rollout.is_verifying || member.change == MemberChange::Created
+                        status.rollout.is_verifying || member.change == MemberChange::Added
                     });
                     if run.stop_requested_at.take().is_some() {
                         // The container keeps running although it was signaled to stop, so the

@@ -165,7 +165,7 @@ fn undo(view: &ClusterView, members: &[&ParsedWorkload]) -> Result<Proposal, Rej
                 let message = format!("removing {key}, whose volumes are kept");
                 Ok(Undone { record, manifest, change: Change::Removed, message })
             }
-            _ => Ok(bring_back(view, member)),
+            MemberChange::Pruned => Ok(bring_back(view, member)),
         }
     });
     commit(view, undone.collect::<Result<_, _>>()?)

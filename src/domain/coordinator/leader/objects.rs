@@ -4,9 +4,7 @@
 use std::mem;
 
 use super::{Leader, NodePlan};
-use crate::domain::cluster::desired::{
-    ClusterWorkload, Deletion, MemberChange, ParsedWorkload, Placement,
-};
+use crate::domain::cluster::desired::{ClusterWorkload, Deletion, ParsedWorkload, Placement};
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::transaction::Entry;
 use crate::domain::coordinator::scheduler;
@@ -88,9 +86,8 @@ impl Leader {
 
 /// Returns the record that a pruned workload leaves behind, so that its release can be undone.
 fn retire(stored: &ClusterWorkload) -> Option<ClusterWorkload> {
-    let mut record = stored.clone();
-    let release = record.rollout.release.as_mut().filter(|it| it.change == MemberChange::Pruned)?;
-    release.change = MemberChange::Retired;
+    let mut record = stored.is_pruned().then(|| stored.clone())?;
+    record.rollout.retired = true;
     Some(record)
 }
 

@@ -51,7 +51,7 @@ pub struct ClusterView {
     releases: Index<(DnsLabel, u64), WorkloadKey>,
     /// The members of each release that use `nodeEnv` or are added, so that a node may be unfit.
     releases_with_requirements: Index<(DnsLabel, u64), WorkloadKey>,
-    /// The workloads that are [`MemberChange::Retired`]. They are not among `workloads`.
+    /// The pruned workloads that have no instance left. They are not among `workloads`.
     retired: BTreeMap<WorkloadKey, ParsedWorkload>,
     registries: BTreeMap<DnsLabel, ClusterRegistry>,
     secrets: BTreeMap<SecretKey, ClusterSecret>,
@@ -206,8 +206,7 @@ impl ClusterView {
                         let manifest = Arc::new((self.parse)(&stored.manifest).ok()?);
                         Some(ParsedWorkload { stored, manifest })
                     });
-                    let retired =
-                        parsed.take_if(|it| it.stored.member_change() == MemberChange::Retired);
+                    let retired = parsed.take_if(|it| it.stored.rollout.retired);
                     set(&mut self.retired, key.clone(), retired);
                     self.index_workload(key, false);
                     set(&mut self.workloads, key.clone(), parsed);

@@ -75,7 +75,7 @@ impl Workload {
 
     /// Returns true if the workload is no part of the release that a failure returns to.
     pub fn is_new_member(&self) -> bool {
-        self.member_change() == Some(MemberChange::Created)
+        self.member_change() == Some(MemberChange::Added)
     }
 
     /// Returns true if a workload that an earlier release has pruned must not start its container
