@@ -406,8 +406,8 @@ impl State {
             && principal.session.is_none_or(|key| self.sessions.contains(&key))
     }
 
-    /// While the named tokens are unknown, a request that ends by itself may finish. A final backup,
-    /// for example, makes them unknown.
+    /// While the named tokens are unknown, a request that ends by itself may finish. A final
+    /// backup, for example, makes them unknown.
     fn may_continue(&self, request: &RequestState) -> bool {
         let is_unverified = self.named_tokens_error.is_some()
             && request.principal.token.is_some_and(|token| self.named_token(&token).is_some());
