@@ -280,13 +280,16 @@ impl<'a> Recorder<'a> {
     }
 }
 
-/// Returns the objects that the response to a deploy lists as changed, because its URL names none.
-/// For a dry run, returns the secrets that it has compared.
+/// Returns the objects that a deploy has changed, or the settings that a request has given to
+/// nodes, because their URLs name neither. For a dry run, returns the secrets that it has compared.
 fn changes(body: &[u8], is_dry_run: bool) -> Vec<String> {
     let Ok(Value::Object(lists)) = serde_json::from_slice(body) else { return Vec::new() };
     let mut changes = Vec::new();
     for (kind, list) in &lists {
         changes.extend(list.as_array().into_iter().flatten().filter_map(|item| {
+            if kind == "settings" {
+                return Some(truncate(item.as_str()?, MAX_PART_BYTES).to_owned());
+            }
             let change = match is_dry_run {
                 true => (kind == "secrets").then_some("compared")?,
                 false => item["change"].as_str().filter(|change| *change != "unchanged")?,

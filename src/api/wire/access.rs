@@ -38,8 +38,8 @@ pub struct AuditEntry {
     pub request: String,
     /// The HTTP status of the response. 401 and 403 mean that the request was denied.
     pub status: u16,
-    /// The first objects that a deploy has changed, such as `shop/web replaced`, or the secrets
-    /// that a dry run has compared.
+    /// The first objects that a deploy has changed, such as `shop/web replaced`, the secrets
+    /// that a dry run has compared, or the settings that nodes were given, such as `cordoned`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<String>,
     /// How many denied requests of this user were not recorded before this one.

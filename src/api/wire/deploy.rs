@@ -65,6 +65,9 @@ pub struct Applied {
 pub struct NodesChanged {
     /// A one-sentence summary.
     pub message: String,
+    /// What the request has set, such as `cordoned`, `label site=oslo` or `env STORE_ID`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub settings: Vec<String>,
     /// The workloads that gain or lose instances.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub instances: Vec<InstanceCounts>,

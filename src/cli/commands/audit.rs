@@ -46,8 +46,11 @@ fn row(entry: AuditEntry) -> [String; 5] {
         _ => format!("error {status}"),
     };
     if !changes.is_empty() {
-        // The changes say more than the options of the deploy.
-        request.truncate(request.find('?').unwrap_or(request.len()));
+        // The changes say more than the options of a deploy, but do not name the selected nodes.
+        if let Some((path, _)) = request.split_once('?').filter(|it| !it.0.ends_with("/nodes:set"))
+        {
+            request.truncate(path.len());
+        }
         request += &format!(" ({})", changes.join(", "));
     }
     if skipped > 0 {

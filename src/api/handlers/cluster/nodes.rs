@@ -105,10 +105,38 @@ pub fn set(
     body: &[u8],
     request: impl FnOnce(NodeEdit) -> ClusterRequest,
 ) -> ApiResult<Reply> {
-    let ClusterResponse { message, instances, .. } =
-        coordinator.execute(request(parse_patch(body)?))?;
+    let edit = parse_patch(body)?;
+    let settings = describe_edit(&edit);
+    let ClusterResponse { message, instances, .. } = coordinator.execute(request(edit))?;
     let instances = instances.into_iter().map(Into::into).collect();
-    Ok(Reply::ok(&wire::NodesChanged { message, instances }))
+    Ok(Reply::ok(&wire::NodesChanged { message, settings, instances }))
+}
+
+/// Lists what `edit` sets, for the audit log. Omits the values of `env`.
+fn describe_edit(edit: &NodeEdit) -> Vec<String> {
+    let flags = [
+        (edit.bypass, "cordoned", "uncordoned"),
+        (edit.pinned, "pinned", "unpinned"),
+        (edit.test, "test", "test removed"),
+    ];
+    let flags = flags.into_iter().filter_map(|(flag, on, off)| Some(if flag? { on } else { off }));
+    let pool = edit.pool.as_ref().map(|pool| match pool {
+        Some(pool) => format!("pool {pool}"),
+        None => "pool removed".to_owned(),
+    });
+    let heartbeat = edit.heartbeat.map(|interval| match interval {
+        Some(interval) => format!("heartbeat {interval}"),
+        None => "heartbeat removed".to_owned(),
+    });
+    let labels = edit.labels.iter().map(|(key, value)| match value {
+        Some(value) => format!("label {key}={value}"),
+        None => format!("label {key} removed"),
+    });
+    let env = edit.env.iter().map(|(key, value)| match value {
+        Some(_) => format!("env {key}"),
+        None => format!("env {key} removed"),
+    });
+    flags.map(str::to_owned).chain(pool).chain(heartbeat).chain(labels).chain(env).collect()
 }
 
 /// Parses the body of a request that changes a node's settings.

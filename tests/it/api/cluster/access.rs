@@ -158,6 +158,25 @@ fn request_that_ends_by_itself_survives_the_loss_of_the_store() {
 }
 
 #[test]
+fn audit_log_says_which_settings_nodes_were_given() {
+    let cluster = Cluster::with_nodes(&["n1"]);
+    let run = |command| Terminal::of(&cluster.server).run(command);
+    for command in
+        ["node label n1 ring=test old-", "node env n1 PIN=hunter2", "node pin -l ring=test"]
+    {
+        assert_eq!(run(command).exit, 0, "{command}");
+    }
+    let log = run("audit --cluster").out;
+    for end in [
+        "/nodes/n1/set (label old removed, label ring=test)",
+        "/nodes/n1/set (env PIN)",
+        "/nodes:set?selector=ring=test (pinned)",
+    ] {
+        assert!(log.lines().any(|line| line.ends_with(end)), "{log}");
+    }
+}
+
+#[test]
 fn audit_log_says_who_did_what_on_the_device_and_in_the_cluster() {
     let cluster = Cluster::with_nodes(&[]);
     let token = create(&cluster, "operator");
