@@ -178,3 +178,16 @@ pub fn describe(placement: &Placement) -> String {
     let parts: Vec<_> = replicas.into_iter().chain(selector).collect();
     if parts.is_empty() { "every node".to_owned() } else { parts.join(", ") }
 }
+
+/// Returns the change from the placement `old` to `new`, unless `new` is the same or not given.
+pub fn placement_change(
+    old: Option<&Placement>,
+    new: Option<&Placement>,
+) -> Option<wire::FieldChange> {
+    (new.is_some() && new != old).then(|| wire::FieldChange {
+        path: "spec.placement".to_owned(),
+        old: old.map(describe).into(),
+        new: new.map(describe).into(),
+        new_container: false,
+    })
+}

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::instance::instance;
+use super::instance::{instance, placement_change};
 use crate::api::backend::role::Role;
 use crate::api::convert::deploy::changed_fields;
 use crate::api::convert::workload::visible_manifest;
@@ -262,6 +262,8 @@ pub fn history(view: &ClusterView, key: &WorkloadKey, role: Role) -> Vec<wire::H
 /// Returns what differs between two generations, including a new digest under the same tag.
 fn changes(old: &ParsedWorkload, new: &ParsedWorkload) -> Vec<wire::FieldChange> {
     let mut fields = changed_fields(&old.manifest, &new.manifest);
+    let [from, to] = [old, new].map(|it| it.stored.placement_at(it.stored.generation));
+    fields.extend(placement_change(from, to));
     let [from, to] = [old, new].map(|it| it.stored.digest().map(ToString::to_string));
     if from != to && old.manifest.spec.image == new.manifest.spec.image {
         let (path, new_container) = ("imageDigest".to_owned(), to.is_some());

@@ -4,7 +4,7 @@ use super::select::{find_instances, find_workload};
 use super::workloads::revision;
 use crate::api::backend::role::Role;
 use crate::api::backend::{ApplyOptions, Changes, ManifestFile};
-use crate::api::convert::cluster::instance::describe;
+use crate::api::convert::cluster::instance::placement_change;
 use crate::api::convert::deploy::{changed_fields, changes_to_wire};
 use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::handlers::deploy::{parse_patch, patched_file};
@@ -63,14 +63,8 @@ pub fn apply(
             && let Ok(Ok(old)) = coordinator.read(|view| find_workload(view, &item.key).cloned())
         {
             item.fields = changed_fields(&old.manifest, &new.manifest);
-            if new.placement.is_some() && new.placement != old.stored.placement {
-                item.fields.push(wire::FieldChange {
-                    path: "spec.placement".to_owned(),
-                    old: old.stored.placement.as_ref().map(describe).into(),
-                    new: new.placement.as_ref().map(describe).into(),
-                    new_container: false,
-                });
-            }
+            item.fields
+                .extend(placement_change(old.stored.placement.as_ref(), new.placement.as_ref()));
             if item.change == wire::Change::Replaced
                 && old.manifest.spec.image == new.manifest.spec.image
                 && let Some(Ok(tagged)) = tags.get(&new.manifest)
