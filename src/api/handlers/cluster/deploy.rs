@@ -4,7 +4,7 @@ use super::select::{find_instances, find_workload};
 use super::workloads::revision;
 use crate::api::backend::role::Role;
 use crate::api::backend::{ApplyOptions, Changes, ManifestFile};
-use crate::api::convert::cluster::instance::placement_change;
+use crate::api::convert::cluster::instance::{describe, placement_change};
 use crate::api::convert::deploy::{changed_fields, changes_to_wire};
 use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::handlers::deploy::{parse_patch, patched_file};
@@ -38,7 +38,8 @@ pub fn apply(
     rollout: &serde_json::Map<String, serde_json::Value>,
 ) -> ApiResult<Reply> {
     let ApplyOptions { dry_run, prune, start, .. } = options;
-    let mut documents = parse(files, placement.as_ref())?;
+    let mut documents = parse(files, None)?;
+    let warning = placement.and_then(|placement| set_default_placement(&mut documents, &placement));
     check_permission(coordinator, caller, &documents)?;
     for WorkloadDocument { policy, .. } in &mut documents.workloads {
         policy.rollout =
@@ -56,6 +57,7 @@ pub fn apply(
     let request =
         ClusterApply { documents, tags: tags.clone(), dry_run, prune, start, allow_removal };
     let mut response = execute(coordinator, ClusterRequest::Apply(request))?;
+    response.warnings.extend(warning);
     for item in &mut response.items {
         if matches!(item.change, wire::Change::Unchanged | wire::Change::Started) {
             item.failed_update = failed_update(coordinator, &item.key);
@@ -80,6 +82,18 @@ pub fn apply(
         }
     }
     Ok(Reply::ok(&response))
+}
+
+/// Gives `default` to the workloads that have no placement. Returns a warning if all have another
+/// one, because the user may expect it to limit the deploy.
+fn set_default_placement(documents: &mut ClusterDocuments, default: &Placement) -> Option<String> {
+    let mut is_used = documents.workloads.is_empty();
+    for document in &mut documents.workloads {
+        is_used |= document.placement.get_or_insert_with(|| default.clone()) == default;
+    }
+    (!is_used).then(|| {
+        format!("{} is ignored, because each workload has its own placement", describe(default))
+    })
 }
 
 /// Fails if `documents` need the admin role and `caller` lacks it.

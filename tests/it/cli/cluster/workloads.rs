@@ -71,6 +71,20 @@ fn typo_in_a_selector_is_shown_refused_and_undone() {
 }
 
 #[test]
+fn deploy_warns_if_no_workload_takes_the_placement_of_its_options() {
+    let (cluster, web) = (Cluster::with_nodes(&["n1"]), manifest("web", "placement: {node: n1}"));
+    for (node, warnings) in [("n1", 0), ("n2", 1)] {
+        let command = format!("deploy --cluster -f - --dry-run --node {node} -o json");
+        let output = Terminal { stdin: &web, ..terminal(&cluster, &[], |_| {}) }.run(&command);
+        assert_eq!(
+            output.json()["warnings"].as_array().map_or(0, Vec::len),
+            warnings,
+            "{output:?}"
+        );
+    }
+}
+
+#[test]
 fn rm_does_not_need_a_node_that_has_never_connected() {
     let cluster = Cluster::with_nodes(&[]);
     cluster.deploy("web", "node=typo");
