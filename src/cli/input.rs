@@ -14,7 +14,7 @@ use super::error::{CliError, Exit, Result};
 use super::io::Io;
 use super::output::diagnostics;
 use super::scope::Scope;
-use super::{manifest_files, text, volumes};
+use super::{manifest_files, volumes};
 use crate::api::wire::{Applied, ApplyBody, ApplyFile};
 use crate::compose::{self, Project};
 use crate::domain::dependencies::cycle;
@@ -174,8 +174,7 @@ fn directory_of(file: &Path) -> Result<PathBuf> {
 
 /// Prints the validation errors in `files`, and returns a summary error.
 fn invalid(errors: &[ValidationError], files: &[File], io: &mut Io) -> CliError {
-    diagnostics::print(errors, files, io);
-    CliError::failed(format!("found {}", text::count(errors.len(), "error", "errors")))
+    CliError::failed(format!("found {}", diagnostics::print(errors, files, io)))
 }
 
 /// A summary of the objects that a set of files defines.

@@ -65,22 +65,35 @@ pub(crate) fn report(
     if problems.is_empty() {
         return CliError::failed(&detail.message);
     }
-    let count = text::count(problems.len(), "error", "errors");
-    for ManifestError { file, line, field, message, conflict_file, conflict_line } in problems {
+    let located = problems.into_iter().map(|problem| {
+        let ManifestError { file, line, field, message, conflict_file, conflict_line } = problem;
         let conflict = conflict_file.zip(conflict_line).map(|(file, line)| FileLine { file, line });
-        print(&[locate(ValidationError { file, line, field, message, conflict })], files, io);
-    }
+        locate(ValidationError { file, line, field, message, conflict })
+    });
+    let count = print(&located.collect::<Vec<_>>(), files, io);
     CliError::failed(format!("nothing was applied: {count}"))
 }
 
-/// Prints validation errors. `files` has the name and text of each file whose lines may be quoted.
-pub(crate) fn print(problems: &[ValidationError], files: &[(String, String)], io: &mut Io) {
+/// Prints validation errors, and returns their number, such as `2 errors`. `files` has the name and
+/// text of each file whose lines may be quoted.
+pub(crate) fn print(
+    problems: &[ValidationError],
+    files: &[(String, String)],
+    io: &mut Io,
+) -> String {
+    let mut printed = Vec::new();
     for problem in problems {
+        // Each service that inherits an invalid value from its Compose project repeats the error.
+        if printed.contains(&problem) {
+            continue;
+        }
+        printed.push(problem);
         let file = files.iter().find(|(name, _)| *name == problem.file);
         let source_line = file.and_then(|(_, text)| source_line(problem, text));
         let rendered = render(problem, source_line, io.stderr_style());
         let _ = writeln!(io.stderr, "{rendered}");
     }
+    text::count(printed.len(), "error", "errors")
 }
 
 fn render(problem: &ValidationError, source_line: Option<&str>, style: Style) -> String {

@@ -81,6 +81,15 @@ fn errors_of_the_agent_and_of_validate_show_the_compose_line() {
 }
 
 #[test]
+fn error_that_several_services_inherit_is_printed_once() {
+    let stdin =
+        "name: shop\nx-bargee: {rollout: {soak: x}}\nservices: {a: {image: a}, b: {image: a}}";
+    let server = serve(FakeBackend::new());
+    let output = Terminal { stdin, ..Terminal::of(&server) }.run("validate --cluster -f -");
+    assert_eq!(output.err.matches("x-bargee.rollout.soak").count(), 1, "{output:?}");
+}
+
+#[test]
 fn conflict_that_the_agent_reports_names_both_compose_lines() {
     let stdin = "name: shop\nservices:\n  a: {image: a, ports: ['80:80']}\n  \
                  b: {image: a, ports: ['80:80']}\n";
