@@ -25,7 +25,8 @@ Either all manifests are applied or none. Stopped workloads stay stopped, and ot
 not changed. Workloads from the agent's manifests directory can only be changed there.
 
 A workload is also updated if its image's tag now names another image, as after 'bargee image \
-pull'. Images with the pull policy 'always' are pulled first. In a cluster, use 'bargee rebuild'.
+pull'. Images with the pull policy 'always' are pulled first. In a cluster, the coordinator looks \
+up each tag in its registry.
 
 All Compose files are merged into one project. A directory stands for its compose.yaml if it has \
 one, and otherwise for its *.yaml, *.yml and *.json files.
