@@ -146,7 +146,7 @@ struct LocalAgent<'a> {
 }
 
 impl LocalAgent<'_> {
-    /// Writes the unsaved secrets durably. Their workloads wait for those that fail.
+    /// Writes the unsaved secrets durably. The secret store also retries those that fail.
     fn save_secrets(&mut self) -> io::Result<()> {
         let mut result = Ok(());
         for (version, value) in mem::take(&mut self.unsaved_secrets) {
@@ -158,6 +158,7 @@ impl LocalAgent<'_> {
                 }
             }
         }
+        self.context.secret_store.set_unsaved(self.unsaved_secrets.clone());
         result
     }
 }

@@ -28,6 +28,8 @@ pub struct SecretStore {
     dir: PathBuf,
     /// The handles that were given out. Locked while a file is written or deleted.
     held: Mutex<BTreeMap<Token, Weak<Token>>>,
+    /// The values of the cluster's latest assignments that could not be written yet.
+    unsaved: Mutex<BTreeMap<Token, SecretValue>>,
 }
 
 /// Returns true if `version` belongs to one of the device's own secrets.
@@ -38,12 +40,23 @@ pub fn is_local(version: &Token) -> bool {
 impl SecretStore {
     /// Keeps the values in a subdirectory of `data_dir`, which is created when first needed.
     pub fn new(data_dir: &Path) -> Self {
-        Self { dir: data_dir.join("secrets"), held: Mutex::default() }
+        Self { dir: data_dir.join("secrets"), held: Mutex::default(), unsaved: Mutex::default() }
     }
 
     /// Returns the value of `version`. Fails with `NotFound` if the device does not have it.
     pub fn get(&self, version: &Token) -> io::Result<SecretValue> {
-        SecretValue::new(fs::read(self.path(version)?)?).map_err(io::Error::other)
+        // Looked up first, because a value is written before it is removed from `unsaved`.
+        let unsaved = self.unsaved.lock().get(version).cloned();
+        self.read(version).or_else(|error| {
+            let value = unsaved.ok_or(error)?;
+            self.put(version, &value).map(|_| value)
+        })
+    }
+
+    /// Sets the values for which [`Self::put`] has failed, for example on a full disk.
+    /// [`Self::get`] writes them on demand, because an update can need one before the next retry.
+    pub fn set_unsaved(&self, values: BTreeMap<Token, SecretValue>) {
+        *self.unsaved.lock() = values;
     }
 
     /// Returns the value that a container needs for `secret`.
@@ -78,7 +91,7 @@ impl SecretStore {
     /// Like [`Self::put`], for a version from [`Self::version_for`].
     pub fn write(&self, version: &Token, value: &SecretValue) -> io::Result<HeldVersion> {
         let (path, mut held) = (self.path(version)?, self.held.lock());
-        if !self.get(version).is_ok_and(|stored| stored == *value) {
+        if !self.read(version).is_ok_and(|stored| stored == *value) {
             atomic_file::create_private_directory(&self.dir)?;
             atomic_file::replace(&path, 0o600, &mut |out| out.write_all(value.reveal()))?;
         }
@@ -107,6 +120,10 @@ impl SecretStore {
                 log::warn!("failed to delete the unused secret {}: {error}", path.display());
             }
         }
+    }
+
+    fn read(&self, version: &Token) -> io::Result<SecretValue> {
+        SecretValue::new(fs::read(self.path(version)?)?).map_err(io::Error::other)
     }
 
     fn path(&self, version: &Token) -> io::Result<PathBuf> {
@@ -138,6 +155,21 @@ mod tests {
         assert_eq!(store.get(&version).unwrap(), value("hunter2"));
         store.delete_unused(BTreeSet::new);
         assert_eq!(store.get(&version).unwrap_err().kind(), io::ErrorKind::NotFound);
+    }
+
+    #[test]
+    fn unsaved_value_is_written_when_it_is_needed() {
+        let directory = tempfile::tempdir().unwrap();
+        let (store, version) = (SecretStore::new(directory.path()), Token::new("one"));
+        let local = store.version_for(&value("a"), None).unwrap();
+        store.set_unsaved([(version.clone(), value("a")), (local.clone(), value("a"))].into());
+        // A file in place of the directory makes writes fail.
+        fs::write(&store.dir, "").unwrap();
+        assert!(store.get(&version).is_err());
+        fs::remove_file(&store.dir).unwrap();
+        assert_eq!(store.get(&version).unwrap(), value("a"));
+        assert_eq!(SecretStore::new(directory.path()).get(&version).unwrap(), value("a"));
+        assert!(store.get(&local).is_err());
     }
 
     #[test]
