@@ -22,6 +22,9 @@ use crate::manifest::iofog::{CONFIG_DIR, MOUNTS_DIR};
 use crate::os::links::{RemoteMounts, ResolvedPath};
 use crate::os::writable_mounts::WritableMounts;
 
+/// Why an adopted container is forbidden: its access to the host is unknown.
+const NO_MANIFEST: &str = "the device's policy forbids a container without a manifest";
+
 /// The device's policy, which stays the same until the agent restarts.
 #[derive(Debug)]
 pub struct Policy {
@@ -79,7 +82,7 @@ impl Policy {
             return Ok(());
         }
         if matches!(op, OperationKind::Start(_, None, _)) {
-            return Err(refusal("the device's policy forbids a container without a manifest"));
+            return Err(refusal(NO_MANIFEST));
         }
         let Some(manifest) = op.manifest_to_run() else { return Ok(()) };
         let source = self.find(&manifest.key).map_or(Source::Local, |status| status.source);
@@ -115,6 +118,9 @@ impl Policy {
 
     /// Checks the workload's manifest, and the older ones while its container has one of them.
     fn violation_of(&self, status: &WorkloadStatus, used: &UsedPaths) -> Option<String> {
+        if status.container.lacks_manifest && !self.rules.is_empty() {
+            return Some(NO_MANIFEST.to_owned());
+        }
         let older = status.rollout.rollback_manifests.iter().filter(|_| status.rollout.is_outdated);
         older
             .chain([&status.manifest])
@@ -132,7 +138,7 @@ impl Policy {
         }
         self.rules.check(&manifest.spec).map_err(refusal)?;
         if !self.rules.allows_namespace("network") && self.may_join_host_network(manifest) {
-            let access = "joining a workload that is in the host's network namespace";
+            let access = "joining a workload that may be in the host's network namespace";
             return Err(refusal(Rule::HostNamespaces.violation(access)));
         }
         let accesses = HostAccess::of_workload(&manifest.spec);
@@ -188,7 +194,7 @@ impl Policy {
     }
 
     /// Returns true if `network: workload:NAME` leads to a workload with a revision that has
-    /// `network: host`.
+    /// `network: host`, or whose container has no manifest.
     fn may_join_host_network(&self, manifest: &WorkloadManifest) -> bool {
         let mut owners = Vec::from_iter(manifest.spec.network.owner().cloned());
         let mut visited = 0;
@@ -196,6 +202,9 @@ impl Policy {
             visited += 1;
             let key = WorkloadKey { application: manifest.key.application.clone(), name };
             let Some(owner) = self.find(&key) else { continue };
+            if owner.container.lacks_manifest {
+                return true;
+            }
             for revision in owner.rollout.rollback_manifests.iter().chain([&owner.manifest]) {
                 match &revision.spec.network {
                     Network::Host => return true,
@@ -485,7 +494,11 @@ mod tests {
             let status = Arc::new(WorkloadStatus { manifest, ..new_status() });
             policy.status_cache.apply_effect(Effect::Publish(Uid::new(name), Some(status)));
         }
+        let mut adopted =
+            WorkloadStatus { manifest: Arc::new(workload("adopted", "tty: true")), ..new_status() };
+        adopted.container.lacks_manifest = true;
+        policy.status_cache.apply_effect(Effect::Publish(Uid::new("a"), Some(Arc::new(adopted))));
         let joins = |name| allows(&policy, &format!("network: 'workload:{name}'"));
-        assert_eq!(["vpn", "proxy", "db"].map(joins), [false, false, true]);
+        assert_eq!(["vpn", "proxy", "adopted", "db"].map(joins), [false, false, false, true]);
     }
 }

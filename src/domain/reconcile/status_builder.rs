@@ -115,6 +115,7 @@ fn container_status(workload: &Workload, context: Context) -> ContainerStatus {
         id: workload.container_id(Slot::Current).cloned(),
         name: workload.container(Slot::Current).map(|current| current.name.to_string()),
         generation: record.current.as_ref().map_or(0, |current| current.generation),
+        lacks_manifest: record.current.is_some() && workload.manifest_of(Slot::Current).is_none(),
         limits: workload.limits(),
         observed_at: None,
         is_unresponsive: workload.calls_time_out(),

@@ -76,6 +76,9 @@ pub struct ContainerStatus {
     pub name: Option<String>,
     /// The generation that the current container was created for, or 0 if there is none.
     pub generation: u64,
+    /// True if the manifest that the current container was created from is unknown, as after
+    /// `bargee adopt`.
+    pub lacks_manifest: bool,
     /// The resource limits that the container should have.
     pub limits: Resources,
     /// When the engine reported the last change of the container. `None` until it is inspected.

@@ -221,7 +221,7 @@ impl Workload {
 
     /// Returns the manifest that one of the workload's containers was created from, if it is still
     /// known. `slot` says which container, such as the current one or its replacement.
-    fn manifest_of(&self, slot: Slot) -> Option<&Arc<WorkloadManifest>> {
+    pub fn manifest_of(&self, slot: Slot) -> Option<&Arc<WorkloadManifest>> {
         self.manifest_for(self.container(slot)?)
     }
 

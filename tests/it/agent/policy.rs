@@ -45,6 +45,29 @@ fn new_policy_leaves_a_forbidden_container_running_but_does_not_start_it_again()
 }
 
 #[test]
+fn adopted_container_is_forbidden_because_its_manifest_is_unknown() {
+    let mut device = Device::with_timing(Timing { stats: SHORT, ..TIMING });
+    device.deploy(&workload("old", "serve", "privileged: true"));
+    device.until_running(&["old"]);
+    let pid = device.workload("old").pid;
+    device.sigterm();
+    fs::remove_dir_all(device.path("data")).unwrap();
+    fs::create_dir(device.path("data")).unwrap();
+    device.configure("policy: {allowPrivileged: false}");
+    device.start();
+    until("the foreign container", || device.condition("ForeignContainers"));
+
+    // The missing path keeps the update from replacing the container.
+    let mount = format!("volumes: ['{}:/in:ro']", device.path("missing").display());
+    device.deploy(&workload("old", "serve", &mount));
+    device.until("old", |old| old.reason == Reason::ForeignContainer);
+    device.post("/v1/system/adopt", b"");
+    device.until("old", |old| old.pid == pid);
+    assert!(is_refused(device.post("/v1/ms/old/exec/sessions", br#"{"command":["true"]}"#)));
+    until("the condition", || device.condition("PolicyViolation"));
+}
+
+#[test]
 fn link_that_appears_after_the_deploy_cannot_leave_the_allowed_paths() {
     let mut device = Device::new();
     let (allowed, source) = (device.path("allowed"), device.path("allowed/source"));

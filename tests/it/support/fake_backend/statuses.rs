@@ -42,6 +42,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
         created_at_ms: NOW.wall_ms - 90_000,
         container: ContainerStatus {
             generation: 1,
+            lacks_manifest: false,
             limits: Default::default(),
             observed_at: Some(BootInstant(0)),
             is_unresponsive: false,
