@@ -182,7 +182,10 @@ fn list(cx: &mut Context) -> Result {
 
 fn print_table(cx: &mut Context, rollouts: Vec<ClusterRollout>) -> Result {
     let rows = rollouts.into_iter().map(|rollout| {
-        let needs_attention = rollout.reason.is_some() || rollout.failed + rollout.left_out() > 0;
+        let needs_attention = rollout.reason.is_some()
+            || rollout.failed + rollout.left_out() > 0
+            || rollout.total == 0
+            || !rollout.is_in_progress() && rollout.updated < rollout.total;
         [
             rollout.key,
             rollout.generation.to_string(),

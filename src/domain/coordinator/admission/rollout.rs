@@ -229,7 +229,10 @@ fn restore(
         match to {
             Some(to) => Rejection::NotFound(format!("{key} has no generation {to}; {hint}")),
             None => {
-                Rejection::Conflict(format!("{key} has no earlier completed generation; {hint}"))
+                let which = if must_differ { " that differs from the current one" } else { "" };
+                Rejection::Conflict(format!(
+                    "{key} has no earlier completed generation{which}; {hint}"
+                ))
             }
         }
     })?;

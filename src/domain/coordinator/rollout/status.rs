@@ -292,6 +292,9 @@ fn describe_reach(nodes: &[NodeStatus], counts: Counts) -> String {
         text += if failed.is_empty() { ": " } else { "; " };
         text += &format_names(&missing);
     }
+    if counts.updating > 0 {
+        text += &format!("; not yet verified on {}", count_of(counts.updating, "node", "nodes"));
+    }
     text
 }
 

@@ -427,6 +427,9 @@ impl<'a> Rollout<'a> {
         if self.progress(name) == Some(NodeProgress::Unreachable) {
             return "the node is unreachable".to_owned();
         }
+        if self.view.nodes().get(name).is_some_and(|node| node.is_unhealthy()) {
+            return "the node cannot start containers; `bargee node ls` shows why".to_owned();
+        }
         let late = with(NodeProgress::Updating);
         let state = late.and_then(|(_, it)| it.trusted_status()).map_or("unknown", |it| &it.state);
         let state = State::parse(state).map_or(state, |state| state.plain_name());
