@@ -13,6 +13,20 @@ fn stable_node(manifests: &[Arc<WorkloadManifest>]) -> (World, Cluster) {
     (world, cluster)
 }
 
+fn on_port(image: &str) -> Arc<WorkloadManifest> {
+    member_with(image, |spec| spec.ports = vec![tcp_port(80)])
+}
+
+/// Returns a node on which `new`, whose pull hangs, is to replace `old` on the same port.
+fn renamed_while_pulling() -> (World, Cluster) {
+    let (mut world, mut cluster) = stable_node(&[on_port("old:1")]);
+    world.engine.missing_images.push("new:1".to_owned());
+    world.faults.hanging_calls.push("pull");
+    cluster.edit("old", |it| (it.pruned, it.controls.stopped) = (true, true));
+    cluster.assign(&on_port("new:1")).send(&mut world);
+    (world, cluster)
+}
+
 fn updates(world: &World) -> [UpdateState; 2] {
     ["api", "ui"].map(|name| world.reported(name).update)
 }
@@ -79,12 +93,7 @@ fn rejected_assignment_holds_its_release_but_not_a_later_one() {
 
 #[test]
 fn pruned_member_runs_until_the_switch_and_gets_its_port_back_after_a_failure() {
-    let on_port = |image| member_with(image, |spec| spec.ports = vec![tcp_port(80)]);
-    let (mut world, mut cluster) = stable_node(&[on_port("old:1")]);
-    world.engine.missing_images.push("new:1".to_owned());
-    world.faults.hanging_calls.push("pull");
-    cluster.edit("old", |it| (it.pruned, it.controls.stopped) = (true, true));
-    cluster.assign(&on_port("new:1")).send(&mut world);
+    let (mut world, mut cluster) = renamed_while_pulling();
     assert_eq!(running(&world), "old:1");
     world.release_responses();
     assert_eq!(running(&world), "new:1");
@@ -138,12 +147,7 @@ fn pruned_member_follows_its_release_after_the_node_has_left_the_cluster() {
 
 #[test]
 fn pruned_member_is_restarted_while_it_waits_and_returns_without_a_coordinator() {
-    let on_port = |image| member_with(image, |spec| spec.ports = vec![tcp_port(80)]);
-    let (mut world, mut cluster) = stable_node(&[on_port("old:1")]);
-    world.engine.missing_images.push("new:1".to_owned());
-    world.faults.hanging_calls.push("pull");
-    cluster.edit("old", |it| (it.pruned, it.controls.stopped) = (true, true));
-    cluster.assign(&on_port("new:1")).send(&mut world);
+    let (mut world, mut cluster) = renamed_while_pulling();
     world.exit("old", 1);
     world.advance(MINUTE);
     assert_eq!(running(&world), "old:1");
