@@ -316,9 +316,12 @@ fn unknown_token() -> ApiError {
 
 /// Returns the error for a client whose `role` is lower than the `required` one.
 fn forbidden(role: Role, required: Role) -> ApiError {
-    let role = if role == Role::Operator { "an operator" } else { "a read-only client" };
+    let allowed = match role {
+        Role::Operator => "an operator may only manage workloads, and only with --cluster",
+        _ => "a read-only client may only read status, events and metrics",
+    };
     let required = if required == Role::Operator { "operator or admin" } else { "admin" };
-    let text = format!("{role} may not make this request; it requires the role {required}");
+    let text = format!("this request requires the role {required}; {allowed}");
     ApiError::new(Code::Forbidden, text)
 }
 
