@@ -4125,7 +4125,10 @@ components:
           format: uint64
           minimum: 0
         changes:
-          description: The first objects that a deploy has changed, such as `shop/web replaced`.
+          description: >-
+            The first objects that a deploy has changed, such as `shop/web replaced`, the
+            secrets that a dry run has compared, or the settings that nodes were given, such
+            as `cordoned`.
           type: array
           items:
             type: string
@@ -4137,7 +4140,7 @@ components:
           type: string
         request:
           description: >-
-            The request's method and URL, truncated to 256 bytes. Its body is never
+            The request's method and URL, with long parts shortened. Its body is never
             recorded.
           type: string
         skipped:
@@ -6287,6 +6290,13 @@ components:
         message:
           description: A one-sentence summary.
           type: string
+        settings:
+          description: >-
+            What the request has set, such as `cordoned`, `label site=oslo` or `env
+            STORE_ID`.
+          type: array
+          items:
+            type: string
       additionalProperties: false
       required:
         - message
