@@ -65,8 +65,8 @@ fn typo_in_a_selector_is_shown_refused_and_undone() {
         "deploy --cluster -f - --selector site=olso",
         "deploy --cluster -f - --selector site=olso --allow-removal",
         "rollout status web",
-        "rollout undo web",
         "rollout history web",
+        "rollout undo web",
     ]));
 }
 
