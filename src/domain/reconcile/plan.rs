@@ -272,6 +272,7 @@ fn blocking_condition(workload: &Workload, inputs: &PlanContext) -> Option<Block
     if let Some(old) = inputs.predecessor {
         return Some(match old.record().desired {
             Desired::Deleted => Blocker::PredecessorRemoval(old.key().clone()),
+            _ if old.is_being_pruned() => Blocker::PredecessorRemoval(old.key().clone()),
             Desired::Running | Desired::Stopped => Blocker::Predecessor(old.key().clone()),
         });
     }

@@ -208,7 +208,22 @@ impl Reconciler {
         self.dependencies.network_owners.notify(&mut self.cx, uid);
         self.tasks.end_completed(&mut self.cx, uid);
         self.mode.update_drain_progress(&self.cx, uid);
+        self.mark_successor(uid);
         self.auto_remove_one_off(uid);
+    }
+
+    /// Queues the workload that waits to take over the volumes of the pruned workload `uid`, once
+    /// that has stopped.
+    fn mark_successor(&mut self, uid: &Uid) {
+        let workloads = &self.cx.workloads;
+        let Some(old) = workloads.get(uid).filter(|it| it.is_being_pruned()) else { return };
+        let blocker = Blocker::PredecessorRemoval(old.key().clone());
+        let successor = workloads.of_application(&old.key().application).find(|it| {
+            it.blocked_on() == Some(&blocker) && !it.is_being_pruned() && !it.takes_over_from(old)
+        });
+        if let Some(successor) = successor.map(|it| it.uid().clone()) {
+            self.cx.workloads.mark(&successor);
+        }
     }
 
     pub(super) fn plan_context<'a>(&'a self, workload: &Workload) -> PlanContext<'a> {

@@ -45,16 +45,30 @@ impl Workload {
 
     /// Returns true if the workload must not start for the first time before `alternate`, which has
     /// its alternate name, is gone. Until then, `alternate` may write to the volumes that the
-    /// workload takes over.
+    /// workload takes over. A pruned one is removed only after the release, so it only has to stop.
     pub fn takes_over_from(&self, alternate: &Self) -> bool {
         let manifest = &alternate.record.manifest;
         // A manifest from an older agent does not say which Compose service it belongs to.
         let may_be_same_service =
             manifest.spec.compose.is_none() && alternate.has_anonymous_volumes();
-        !self.ran_before()
-            && (alternate.record.desired == Desired::Deleted
-                || self.record.manifest.is_alternate_of(manifest)
-                || may_be_same_service)
+        let shares_volumes = self.record.manifest.is_alternate_of(manifest) || may_be_same_service;
+        if !alternate.is_being_pruned() {
+            return !self.ran_before()
+                && (alternate.record.desired == Desired::Deleted || shares_volumes);
+        }
+        // The alternate stops only once this workload is ready to start.
+        let stays_down =
+            self.waits_for_release() || self.awaits_return() || self.is_stopped_by_release();
+        shares_volumes
+            && !stays_down
+            && !self.is_alive()
+            && (alternate.record.desired == Desired::Running || alternate.is_alive())
+    }
+
+    /// Returns true if a release prunes the workload, and its removal has not been requested yet.
+    pub fn is_being_pruned(&self) -> bool {
+        self.record.desired != Desired::Deleted
+            && self.record.assignment.as_ref().map_or(self.is_pruned(), |it| it.pruned)
     }
 
     /// Returns true if the workload has an image's volume, or an anonymous one of a Compose file.

@@ -116,7 +116,7 @@ pub(super) fn follow_releases(cx: &Cx) -> Vec<PendingChange> {
         let record = workload.record();
         // After `bargee cluster leave`, the release goes on without an assignment.
         let applied = record.assignment.as_ref();
-        if !applied.map_or(workload.is_pruned(), |it| it.pruned) {
+        if !workload.is_being_pruned() {
             continue;
         }
         let stopped_locally = applied.is_some_and(|it| it.stopped_locally);

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::domain::cluster::assignment::version_digest;
+use crate::domain::reconciler::tests::compose_service;
 use crate::domain::reconciler::tests::releases::{member, member_with, running, with_snapshot};
 use crate::domain::report::UpdateState;
 
@@ -143,6 +144,19 @@ fn pruned_member_follows_its_release_after_the_node_has_left_the_cluster() {
     assert_eq!(running(&world), "api:1 ui:1");
     world.request_action("api", WorkloadAction::Stop);
     assert_eq!(running(&world), "ui:1");
+}
+
+#[test]
+fn scaled_compose_replica_starts_once_its_pruned_predecessor_has_stopped() {
+    let replica = |image, alternate| {
+        member_with(image, |spec| spec.compose = compose_service("default", Some(alternate)))
+    };
+    let (mut world, mut cluster) = stable_node(&[replica("db:1", "db-1")]);
+    cluster.edit("db", |it| (it.pruned, it.controls.stopped) = (true, true));
+    cluster.assign(&replica("db-1:1", "db")).send(&mut world);
+    assert_eq!(running(&world), "db-1:1");
+    world.exit("db-1", 1);
+    assert_eq!(running(&world), "db:1");
 }
 
 #[test]
