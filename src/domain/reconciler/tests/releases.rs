@@ -219,6 +219,7 @@ fn wait_for_a_job_fails_the_release_unless_the_job_is_a_member() {
             let expected = if is_member { "api:2 job:1 ui:1" } else { "api:1 job:1 ui:1" };
             assert_eq!(running(&world), expected);
             assert_eq!(cause(&world, "api").as_deref(), (!is_member).then_some("ui"));
+            assert!(!world.status_of("api").rollout.will_retry);
         }
     }
 }

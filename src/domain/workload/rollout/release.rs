@@ -37,6 +37,8 @@ pub struct ReleaseFailure {
     pub reason: Message,
     /// When the release is retried.
     pub retry: Retry,
+    /// True if `retry` also replaces the schedule of the member that failed.
+    pub overrides_retry: bool,
 }
 
 impl ReleaseFailure {
@@ -48,7 +50,7 @@ impl ReleaseFailure {
             failed.map_or((error, Retry::Never), |it| (it.reason.clone(), it.retry.clone()));
         // A member that wants to be retried at once asks for that itself.
         let retry = if retry == Retry::Now { Retry::Never } else { retry };
-        Self { cause: cause.clone(), reason, retry }
+        Self { cause: cause.clone(), reason, retry, overrides_retry: false }
     }
 }
 
@@ -277,14 +279,16 @@ impl Workload {
     /// Returns the failure of the workload's release, if the workload has missed its deadline.
     pub fn missed_start_deadline(&self, now: BootInstant) -> Option<ReleaseFailure> {
         self.start_deadline().filter(|at| *at <= now)?;
-        let mut reason = format!("not started within {}", self.start_period());
+        let mut reason = format!("timed out after {}", self.start_period());
         if let Some(
             StatusReason::Blocked(wait) | StatusReason::Updating(_, UpdateStep::Blocked(wait)),
         ) = self.status().map(|status| &status.reason)
         {
             reason += &format!(": {wait}");
         }
-        Some(ReleaseFailure { reason: reason.into(), ..ReleaseFailure::new(self.key(), None) })
+        // Each retry would leave the release half applied for just as long.
+        let (cause, retry) = (self.key().clone(), Retry::Never);
+        Some(ReleaseFailure { cause, reason: reason.into(), retry, overrides_retry: true })
     }
 
     pub(super) fn set_release_stage(&mut self, stage: ReleaseStage) {
@@ -357,6 +361,8 @@ impl Workload {
             self.record_failed_update(&outcome, container, context);
             if !is_cause {
                 self.record.edit().errors.failed_digest = failed_digest;
+            }
+            if !is_cause || failure.overrides_retry {
                 self.set_release_retry(failure.retry.clone());
             }
         }
