@@ -99,7 +99,7 @@ pub struct Run {
     /// it has run.
     pub may_return_port: bool,
     /// True if the run was last published as a release's new version, which is removed even if it
-    /// is stable when the release fails, is superseded or is given up.
+    /// is stable when the release fails, is superseded or is given up, also during its soak.
     pub may_fail_with_release: bool,
     /// When the agent first reported the container as running after its last start.
     pub published_at: Option<u64>,

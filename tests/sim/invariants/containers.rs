@@ -234,6 +234,17 @@ impl World {
     /// Records when the agent's workload status first shows a container as running and healthy, and
     /// when the agent asks to stop it.
     pub fn track_run(&mut self, effect: &Effect) {
+        // A member that a release adds again may still have its stopped container.
+        if let Effect::Publish(_, Some(status)) = effect
+            && let Some(record) = self.store.durable.records.get(&status.uid)
+            && record.release.as_ref().is_some_and(|member| member.change == MemberChange::Added)
+        {
+            for id in record.containers().filter_map(|container| container.id.as_ref()) {
+                if let Some(run) = self.engine.runs.get_mut(id) {
+                    run.may_fail_with_release = true;
+                }
+            }
+        }
         match effect {
             Effect::Publish(_, Some(status)) if status.state == State::RunningOk => {
                 let container =
@@ -247,9 +258,11 @@ impl World {
                     run.may_return_port = has_ports && status.rollout.is_verifying;
                     let record = self.store.durable.records.get(&status.uid);
                     let member = record.and_then(|record| record.release.as_ref());
-                    run.may_fail_with_release = member.is_some_and(|member| {
-                        status.rollout.is_verifying || member.change == MemberChange::Added
-                    });
+                    let soak = record.and_then(|record| record.assignment.as_ref()?.soak);
+                    run.may_fail_with_release = soak.is_some() && status.rollout.is_verifying
+                        || member.is_some_and(|member| {
+                            status.rollout.is_verifying || member.change == MemberChange::Added
+                        });
                     if run.stop_requested_at.take().is_some() {
                         // The container keeps running although it was signaled to stop, so the
                         // agent must again observe it long enough to count as stable.
