@@ -164,7 +164,7 @@ mod tests {
         let local = store.version_for(&value("a"), None).unwrap();
         store.set_unsaved([(version.clone(), value("a")), (local.clone(), value("a"))].into());
         // A file in place of the directory makes writes fail.
-        fs::write(&store.dir, "").unwrap();
+        fs::File::create(&store.dir).unwrap();
         assert!(store.get(&version).is_err());
         fs::remove_file(&store.dir).unwrap();
         assert_eq!(store.get(&version).unwrap(), value("a"));

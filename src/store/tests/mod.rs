@@ -208,11 +208,7 @@ fn full_record(number: u64) -> WorkloadRecord {
         },
         source: Source::Directory,
         origin: Some(Origin { file: "ünï.yaml".into(), mount: "/dev/sda1 (ext4)".into() }),
-        one_off: Some(OneOffRun {
-            auto_remove: true,
-            timeout: Some(Millis(60_000)),
-            timed_out: true,
-        }),
+        one_off: Some(full_one_off_run()),
         generation: 3,
         observed_generation: 2,
         remove_volumes: true,
@@ -300,6 +296,10 @@ fn full_record(number: u64) -> WorkloadRecord {
         engine_lost_since: Some(boot_scoped_instant()),
         ..minimal_record(number)
     }
+}
+
+fn full_one_off_run() -> OneOffRun {
+    OneOffRun { auto_remove: true, timeout: Some(Millis(60_000)), timed_out: true }
 }
 
 fn full_errors() -> Errors {

@@ -143,12 +143,14 @@ impl Workload {
         let has_succeeded = self.has_finished()
             && !self.is_alive()
             && self.record.runs.last_exit.as_ref().is_some_and(Exit::succeeded);
+        let is_verifying_limits =
+            self.is_resized_by_release() && self.record.runs.in_place_unverified;
         let is_running = self.is_in_state(Slot::Current, &ContainerState::Running)
             && !self.needs_inspect(Slot::Current)
             && !self.is_being_stopped()
             && !self.awaits_probe_result(context)
             && self.health_failure().is_none()
-            && !(self.is_resized_by_release() && self.record.runs.in_place_unverified);
+            && !is_verifying_limits;
         self.is_release_switching()
             && self.current_has_desired_spec()
             && self.record.current.as_ref().is_some_and(|current| current.stable)

@@ -161,7 +161,7 @@ fn scaled_compose_replica_starts_once_its_pruned_predecessor_has_stopped() {
 
 #[test]
 fn pruned_member_is_restarted_while_it_waits_and_returns_without_a_coordinator() {
-    let (mut world, mut cluster) = renamed_while_pulling();
+    let (mut world, _) = renamed_while_pulling();
     world.exit("old", 1);
     world.advance(MINUTE);
     assert_eq!(running(&world), "old:1");
