@@ -42,8 +42,8 @@ use self::backend::Backend;
 pub use self::cluster::ClusterOptions;
 pub use self::convert::cluster::details::cluster_details;
 pub use self::route::parse::parse_route;
-pub use self::server::coordinator_streams::CoordinatorStreams;
 use self::server::handoff::AcceptorHandle;
+pub use self::server::remote_streams::RemoteStreams;
 use self::server::tiny_http::TinyHttpServer;
 use self::server::{acceptor, pool};
 use self::state::{ApiState, ThreadGuard};
@@ -69,7 +69,7 @@ pub struct ServerOptions {
     /// The agent's cluster roles. `None` for a standalone agent.
     pub cluster: Option<ClusterOptions>,
     /// The handle through which the node role passes its streams to the server.
-    pub coordinator_streams: CoordinatorStreams,
+    pub remote_streams: RemoteStreams,
 }
 
 /// A running API server.
@@ -106,7 +106,7 @@ pub fn serve(options: ServerOptions, backend: Arc<dyn Backend>) -> io::Result<Se
         quotas,
         sessions,
     });
-    options.coordinator_streams.bind(&state);
+    options.remote_streams.bind(&state);
     let new_guard = || {
         let (alive, exited) = crossbeam_channel::bounded(0);
         (ThreadGuard { state: Arc::clone(&state), _alive: alive }, exited)

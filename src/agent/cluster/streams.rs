@@ -66,7 +66,7 @@ pub fn node_opener(
     remote_exec: bool,
     server: &ServerOptions,
 ) -> Box<dyn Fn(String) + Send> {
-    let api = server.coordinator_streams.clone();
+    let api = server.remote_streams.clone();
     let connecting = Arc::new(Mutex::new(BTreeSet::<String>::new()));
     Box::new(move |ticket| {
         let mut tickets = connecting.lock();

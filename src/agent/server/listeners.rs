@@ -43,7 +43,7 @@ pub fn listen(config: &Config) -> Result<(ServerOptions, Tokens), AgentError> {
         access,
         debug,
         cluster: None,
-        coordinator_streams: Default::default(),
+        remote_streams: Default::default(),
     };
     Ok((options, tokens))
 }

@@ -6,8 +6,8 @@
 //! response or forwards the request to tiny_http. The connection then returns to the acceptor.
 
 pub mod acceptor;
-pub mod coordinator_streams;
 pub mod handoff;
 pub mod pool;
+pub mod remote_streams;
 mod request;
 pub mod tiny_http;

@@ -13,7 +13,6 @@ use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, CertificateError, ClientConfig, ClientConnection};
 
 use super::channel::{Channel, Received};
-use super::proxy::Proxy;
 use super::tls::{self, Credentials, Trust};
 use super::{Protocol, TlsStream};
 use crate::cluster::identity::IdentityFile;
@@ -25,6 +24,7 @@ use crate::domain::cluster::membership::{
 use crate::domain::ids::NodeName;
 use crate::limits;
 use crate::os::http::remote::RemoteUrl;
+use crate::os::http::tunnel::Proxy;
 use crate::os::{clock, thread};
 
 /// Why there is no connection to a coordinator.

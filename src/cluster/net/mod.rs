@@ -7,7 +7,6 @@
 mod api_certificate;
 mod channel;
 mod dial;
-mod proxy;
 mod server;
 pub mod streams;
 #[cfg(test)]

@@ -6,5 +6,6 @@ pub mod remote;
 pub mod stdcopy;
 #[cfg(test)]
 pub(crate) mod stub;
+pub mod tunnel;
 pub mod unix;
 pub(crate) mod upload;

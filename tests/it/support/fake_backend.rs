@@ -667,7 +667,7 @@ pub struct TestServer {
     pub socket: PathBuf,
     pub address: SocketAddr,
     pub access: Arc<AccessControl>,
-    pub coordinator_streams: api::CoordinatorStreams,
+    pub remote_streams: api::RemoteStreams,
     server: Option<Server>,
     /// The directory that holds the test API server's sockets, deleted on drop.
     _directory: tempfile::TempDir,
@@ -710,7 +710,7 @@ pub fn start(
     access.set_tokens(Role::Admin, &[ADMIN_TOKEN.to_owned()]);
     access.set_tokens(Role::ReadOnly, &[READ_ONLY_TOKEN.to_owned()]);
     let private = directory.path().to_owned();
-    let coordinator_streams = api::CoordinatorStreams::default();
+    let remote_streams = api::RemoteStreams::default();
     let setup = ServerOptions {
         local,
         network: Some(network),
@@ -719,7 +719,7 @@ pub fn start(
         access: access.clone(),
         debug: false,
         cluster,
-        coordinator_streams: coordinator_streams.clone(),
+        remote_streams: remote_streams.clone(),
     };
     let server = api::serve(setup, Arc::clone(&fake) as Arc<dyn Backend>).unwrap();
     TestServer {
@@ -727,7 +727,7 @@ pub fn start(
         socket,
         address,
         access,
-        coordinator_streams,
+        remote_streams,
         server: Some(server),
         _directory: directory,
     }

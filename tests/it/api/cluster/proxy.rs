@@ -43,7 +43,7 @@ fn node() -> TestServer {
 }
 
 fn served_by(node: &TestServer, remote_exec: bool) -> ServeStream {
-    let api = node.coordinator_streams.clone();
+    let api = node.remote_streams.clone();
     Box::new(move |socket| api.serve(socket, remote_exec))
 }
 
@@ -199,7 +199,7 @@ fn coordinator_reaches_only_the_proxied_routes_of_cluster_workloads() {
     let node = node();
     let status = |method: &str, target: &str| {
         let (socket, served) = UnixStream::pair().unwrap();
-        node.coordinator_streams.serve(served, true);
+        node.remote_streams.serve(served, true);
         let mut client = Connection::from_stream(socket);
         let body: &[u8] = if method == "POST" { br#"{"command":["ls"]}"# } else { b"" };
         // Not even the admin token widens a coordinator's access.

@@ -13,7 +13,7 @@ use crate::os::http::proxy;
 use crate::util::text::digits;
 
 /// An HTTP proxy that supports `CONNECT`.
-pub(super) struct Proxy {
+pub struct Proxy {
     /// The proxy's `host:port`.
     pub address: String,
     /// The `Proxy-Authorization` header line, or nothing.

@@ -10,9 +10,9 @@ use crate::api::state::ApiState;
 
 /// A handle that passes a node's streams to the API server. Clones refer to the same server.
 #[derive(Clone, Default)]
-pub struct CoordinatorStreams(Arc<OnceLock<Weak<ApiState>>>);
+pub struct RemoteStreams(Arc<OnceLock<Weak<ApiState>>>);
 
-impl CoordinatorStreams {
+impl RemoteStreams {
     pub(crate) fn bind(&self, state: &Arc<ApiState>) {
         self.0.get_or_init(|| Arc::downgrade(state));
     }
