@@ -439,6 +439,11 @@ paths:
           example: 0
           description: Return only lines written at or after this time.
           schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: until
+          in: query
+          example: 9007199254740991
+          description: Return only lines written at or before this time. Does not end a followed log.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
         - name: timestamps
           in: query
           example: false
@@ -485,6 +490,11 @@ paths:
           in: query
           example: 0
           description: Return only lines written at or after this time.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: until
+          in: query
+          example: 9007199254740991
+          description: Return only lines written at or before this time. Does not end a followed log.
           schema: {type: integer, minimum: 0, maximum: 9007199254740991}
         - name: timestamps
           in: query
@@ -2510,6 +2520,11 @@ paths:
           in: query
           example: 0
           description: Return only lines written at or after this time.
+          schema: {type: integer, minimum: 0, maximum: 9007199254740991}
+        - name: until
+          in: query
+          example: 9007199254740991
+          description: Return only lines written at or before this time. Does not end a followed log.
           schema: {type: integer, minimum: 0, maximum: 9007199254740991}
         - name: timestamps
           in: query

@@ -39,6 +39,8 @@ pub struct LogsQuery {
     pub tail: Option<u64>,
     /// Send only lines written at or after this time, in Unix milliseconds.
     pub since_ms: Option<u64>,
+    /// Send only lines written at or before this time, in Unix milliseconds.
+    pub until_ms: Option<u64>,
     /// Whether to prefix each log line with its timestamp.
     pub timestamps: bool,
     /// Whether to send only the output of the workload's last run that has ended.
@@ -107,7 +109,16 @@ pub(super) fn logs(name: &str, query: &mut Query) -> ApiResult<LogsQuery> {
 pub(super) fn log_lines(name: &str, query: &mut Query) -> ApiResult<LogsQuery> {
     let (follow, tail) = (query.flag("follow")?, query.number("tail")?);
     let (since_ms, timestamps) = (query.number("since")?, query.flag("timestamps")?);
-    Ok(LogsQuery { name: name.into(), follow, tail, since_ms, timestamps, previous: false })
+    let until_ms = query.number("until")?;
+    Ok(LogsQuery {
+        name: name.into(),
+        follow,
+        tail,
+        since_ms,
+        until_ms,
+        timestamps,
+        previous: false,
+    })
 }
 
 /// Returns the query options of a request to apply manifests, except for `overcommit`, which a

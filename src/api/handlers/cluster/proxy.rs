@@ -22,16 +22,17 @@ use crate::limits;
 use crate::os::thread;
 
 pub fn logs(client: NodeClient, query: LogsQuery, node: Option<NodeName>) -> ApiResult<()> {
-    let LogsQuery { name, follow, tail, since_ms, timestamps, previous } = query;
+    let LogsQuery { name, follow, tail, since_ms, until_ms, timestamps, previous } = query;
     let (node, path) = find_on_node(client, &Target { name, node })?;
     // A node treats an empty query parameter as absent.
     let [tail, since] = [tail, since_ms].map(|n| n.map(|n| n.to_string()).unwrap_or_default());
     let mut target =
         format!("{path}/logs?follow={follow}&tail={tail}&since={since}&timestamps={timestamps}");
-    // Send `previous` only if it is set, because older agents reject unknown query parameters.
+    // Send these only if they are set, because older agents reject unknown query parameters.
     if previous {
         target += "&previous=true";
     }
+    target.extend(until_ms.map(|until| format!("&until={until}")));
     let mut response = client.open(&node, NodeRequest::get(&target))?;
     client.context.stream_response(TEXT_CONTENT_TYPE, |body| response.copy_to(body));
     Ok(())

@@ -35,7 +35,8 @@ impl<'a> Printer<'a> {
             LogItem::Gap => return self.note(ROTATED_NOTE),
             LogItem::PossibleDuplicates => return Ok(()),
         };
-        if self.query.since_ms.is_some_and(|since| *at_ns != 0 && at_ns / 1_000_000 < since) {
+        let period = self.query.since_ms.unwrap_or(0)..=self.query.until_ms.unwrap_or(u64::MAX);
+        if *at_ns != 0 && !period.contains(&(at_ns / 1_000_000)) {
             return Ok(());
         }
         self.buffer.extend(self.prefix.bytes());
