@@ -151,7 +151,15 @@ pub fn start(
     let engine_switch = migration.map_or(Ok(never()), |migration| migration.start(&context))?;
 
     let setup = roles.setup(config, with_file_check(load_config), &context);
-    let backend = create_backend(config, context, setup, opened.token, tokens, usage_samples);
+    let backend = create_backend(
+        config,
+        context,
+        setup,
+        opened.token,
+        tokens,
+        usage_samples,
+        &server_options,
+    );
     backend.controller.start();
     let services = start_services(config, backend, roles, server_options)?;
     Ok(Agent { threads, services, manifests, drained, engine_switch, _liveness })
@@ -188,7 +196,15 @@ pub fn start_coordinator_only(
     let (context, ..) =
         create_context(config, EngineHandle::default(), status_cache, StoreId::new(""))?;
     let setup = roles.setup(config, with_file_check(load_config), &context);
-    let backend = create_backend(config, context, setup, String::new(), tokens, Default::default());
+    let backend = create_backend(
+        config,
+        context,
+        setup,
+        String::new(),
+        tokens,
+        Default::default(),
+        &server_options,
+    );
     start_services(config, backend, roles, server_options)
 }
 
@@ -250,6 +266,7 @@ fn create_backend(
     process_token: String,
     tokens: Tokens,
     usage_samples: usage::UsageSamples,
+    server_options: &api::ServerOptions,
 ) -> Arc<AgentBackend> {
     let identity = api::backend::Identity {
         node: config.node.value.clone(),
@@ -260,8 +277,9 @@ fn create_backend(
         boot_id: boot::boot_id().unwrap_or_default(),
         capacity: capacity(config),
     };
+    let streams = server_options.remote_streams.clone();
     Arc::new(AgentBackend {
-        controller: ControllerLink::new(config, context.clone(), usage_samples.clone()),
+        controller: ControllerLink::new(config, context.clone(), usage_samples.clone(), streams),
         identity,
         config: config.clone().into(),
         tokens,

@@ -40,6 +40,11 @@ pub enum Listener {
         /// The `cluster.remoteExec` setting.
         remote_exec: bool,
     },
+    /// A socket on which the agent itself relays a session of its ioFog Controller.
+    Controller {
+        /// The `controller.remoteExec` setting.
+        remote_exec: bool,
+    },
 }
 
 /// The client that made an API request, as identified by authentication.
@@ -191,6 +196,10 @@ impl AccessControl {
             check_proxied(route, remote_exec)?;
             return Ok(Principal::new(listener, Role::Proxy));
         }
+        if let Listener::Controller { remote_exec } = listener {
+            check_controller_session(route, remote_exec)?;
+            return Ok(Principal::new(listener, Role::Controller));
+        }
         // A web page that uses DNS rebinding has no token, so the holder of a named one may use any
         // of the cluster's addresses.
         let digest = bearer_token(head).map(digest_of);
@@ -235,6 +244,7 @@ impl AccessControl {
         match (principal.token, principal.listener) {
             (Some(digest), _) => self.state.lock().token_name(&digest),
             (None, Listener::Coordinator { .. }) => Some("coordinator".to_owned()),
+            (None, Listener::Controller { .. }) => Some("controller".to_owned()),
             (None, _) if principal.role == Role::Anonymous => None,
             (None, _) => Some(format!("uid:{}", connection.peer_uid().ok()?)),
         }
@@ -250,6 +260,7 @@ impl AccessControl {
     ) -> Option<String> {
         let principal = match listener {
             Listener::Coordinator { .. } => Principal::new(listener, Role::Proxy),
+            Listener::Controller { .. } => Principal::new(listener, Role::Controller),
             _ if head.csrf_token.is_some() => self.find_session(head, listener).ok()?,
             _ => {
                 let token = Some(digest_of(bearer_token(head)?));
@@ -338,6 +349,20 @@ fn check_proxied(route: Option<&Route>, remote_exec: bool) -> ApiResult<()> {
             "exec through a coordinator is disabled by cluster.remoteExec; run it on the device"
         }
         _ => "a coordinator may only request the logs, output and exec of cluster workloads",
+    };
+    Err(ApiError::new(Code::Forbidden, text))
+}
+
+/// Fails unless an ioFog Controller may use `route`.
+fn check_controller_session(route: Option<&Route>, remote_exec: bool) -> ApiResult<()> {
+    use StreamingRoute::{Exec, Logs};
+    let text = match route {
+        Some(Route::Streaming(Logs(_) | Exec(_))) if remote_exec => return Ok(()),
+        Some(Route::Streaming(Logs(_) | Exec(_))) => {
+            "logs and exec through the Controller are disabled by controller.remoteExec; run \
+             `bargee logs` or `bargee exec` on the device"
+        }
+        _ => "an ioFog Controller may only request the logs and exec of its microservices",
     };
     Err(ApiError::new(Code::Forbidden, text))
 }

@@ -130,9 +130,9 @@ impl BodyWriter<'_> {
 
     fn write(&self, bytes: &[u8]) -> io::Result<()> {
         // Writes to a client on the Unix socket have no timeout: its output may go to a pager,
-        // which can pause for any length of time. A coordinator applies the timeout of its client.
+        // which can pause for any length of time. The other end of a remote stream has its own.
         let timeout_ms = match self.context.principal.listener {
-            Listener::Unix | Listener::Coordinator { .. } => u64::MAX,
+            Listener::Unix | Listener::Coordinator { .. } | Listener::Controller { .. } => u64::MAX,
             Listener::Tcp | Listener::UiProxy(_) => limits::WRITE_TIMEOUT_MS,
         };
         let _writing = self.writing.lock();

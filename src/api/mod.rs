@@ -68,7 +68,7 @@ pub struct ServerOptions {
     pub debug: bool,
     /// The agent's cluster roles. `None` for a standalone agent.
     pub cluster: Option<ClusterOptions>,
-    /// The handle through which the node role passes its streams to the server.
+    /// The handle through which the node role and ioFog sessions pass streams to the server.
     pub remote_streams: RemoteStreams,
 }
 

@@ -121,15 +121,17 @@ impl Quotas {
             }
             (Some(Route::Ui(_)), Role::Anonymous) => match client.listener {
                 Listener::UiProxy(_) => &[&self.ui_proxy_logins],
-                Listener::Unix | Listener::Tcp | Listener::Coordinator { .. } => &[&self.logins],
+                _ => &[&self.logins],
             },
-            (Some(Route::Streaming(_)), Role::Admin | Role::Proxy) => &[&self.streams],
+            (Some(Route::Streaming(_)), Role::Admin | Role::Proxy | Role::Controller) => {
+                &[&self.streams]
+            }
             (Some(Route::Streaming(_)), Role::Operator) => &[&self.operator_streams, &self.streams],
             (Some(Route::Streaming(_)), _) => &[&self.read_only_streams, &self.streams],
             (_, Role::Admin) if client.listener == Listener::Unix => &[&self.unix_admin],
             (_, Role::Admin) => &[&self.tcp_admin],
             (_, Role::Operator) => &[&self.operator],
-            (_, Role::ReadOnly | Role::Proxy) => &[&self.read_only],
+            (_, Role::ReadOnly | Role::Proxy | Role::Controller) => &[&self.read_only],
             (_, Role::Anonymous) => &[&self.anonymous],
         };
         quotas.iter().map(|quota| quota.acquire()).collect()

@@ -41,10 +41,14 @@ impl Selectable for Arc<WorkloadStatus> {
 }
 
 /// Returns the agent's workloads that a client with `role` may see. A coordinator sees only
-/// cluster workloads.
+/// cluster workloads, and an ioFog Controller only its microservices.
 pub fn visible_workloads(backend: &dyn StatusReader, role: Role) -> Vec<Arc<WorkloadStatus>> {
     let mut workloads = backend.workloads();
-    workloads.retain(|workload| role != Role::Proxy || workload.source == Source::Cluster);
+    workloads.retain(|workload| match role {
+        Role::Proxy => workload.source == Source::Cluster,
+        Role::Controller => workload.source == Source::Managed,
+        _ => true,
+    });
     workloads
 }
 
@@ -55,7 +59,7 @@ pub fn find_visible(
     role: Role,
 ) -> ApiResult<Arc<WorkloadStatus>> {
     match role {
-        Role::Proxy => select(&visible_workloads(backend, role), name).cloned(),
+        Role::Proxy | Role::Controller => select(&visible_workloads(backend, role), name).cloned(),
         _ => find(backend, name),
     }
 }

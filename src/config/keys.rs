@@ -69,7 +69,8 @@ pub(super) const IMAGE_GC: Schema =
 pub(super) const ALERTS: Schema =
     Schema { path: "alerts", keys: &["url", "urlFile", "tokenFile", "caFile"] };
 
-pub(super) const CONTROLLER: Schema = Schema { path: "controller", keys: &["rebootCommand"] };
+pub(super) const CONTROLLER: Schema =
+    Schema { path: "controller", keys: &["rebootCommand", "remoteExec"] };
 
 /// The environment variables that only the CLI reads.
 pub(super) const CLI_VARIABLES: [&str; 4] =
@@ -117,7 +118,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 59] = [
+pub(super) const KEYS: [&Key; 60] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -160,6 +161,7 @@ pub(super) const KEYS: [&Key; 59] = [
     &key("alerts.caFile", "BARGEE_ALERTS_CA_FILE", ""),
     &key("debug", "BARGEE_DEBUG", ""),
     &key("controller.rebootCommand", "BARGEE_CONTROLLER_REBOOT_COMMAND", ""),
+    &key("controller.remoteExec", "BARGEE_CONTROLLER_REMOTE_EXEC", ""),
     &key("cluster.store", "BARGEE_CLUSTER_STORE", ""),
     &key("cluster.prefix", "BARGEE_CLUSTER_PREFIX", ""),
     &key("cluster.roles", "BARGEE_CLUSTER_ROLES", ""),

@@ -20,7 +20,7 @@ use crate::limits::{
 use crate::util::duration::format_ms;
 use crate::util::feature::Feature;
 use crate::util::size::format_size;
-use crate::util::text::quoted;
+use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Field, Schema};
 use crate::yaml::nearest::did_you_mean;
 use crate::yaml::{self, Bounds, Diagnostics};
@@ -132,6 +132,8 @@ pub struct Config {
     /// The program that reboots the device at an ioFog Controller's request, followed by its
     /// arguments. Empty if such requests are ignored.
     pub reboot_command: Setting<Vec<String>>,
+    /// Whether an ioFog Controller may read its microservices' logs and run commands in them.
+    pub controller_remote_exec: Setting<bool>,
     /// The settings of cluster mode.
     pub cluster: ClusterConfig,
     /// The access to the host that workloads may have.
@@ -312,6 +314,7 @@ impl Config {
             telemetry.debug.entry("debug", bool::to_string),
             self.reboot_command
                 .entry(REBOOT_COMMAND_KEY, |words| engine_recovery::format_command(words)),
+            self.controller_remote_exec.entry("controller.remoteExec", bool::to_string),
         ]);
         entries.extend(self.cluster.entries());
         entries.extend(self.policy.entries());
@@ -508,6 +511,9 @@ impl ConfigBuilder {
                     Feature::Iofog.require()?;
                 }
                 Ok(command)
+            }),
+            controller_remote_exec: self.resolve("controller.remoteExec", true, |text| {
+                text.parse().map_err(|_| must_be("true or false", text))
             }),
             cluster: self.cluster(access.listen.value),
             policy: self.policy(),

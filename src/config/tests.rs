@@ -86,6 +86,7 @@ fn empty_config_uses_defaults() {
             "alerts.caFile=none",
             "debug=false",
             "controller.rebootCommand=none",
+            "controller.remoteExec=true",
             "cluster.store=none",
             "cluster.prefix=/bargee",
             "cluster.roles=auto",
@@ -125,7 +126,7 @@ fn every_key_is_read_from_the_file() {
                 cluster: {store: 'etcds://e:1', prefix: /p, roles: [coordinator, node], \
                 listen: '[::]:2', advertise: 'a.b:1', joinTokenFile: none, remoteExec: false, \
                 streamDrainTimeout: 1m, credentialsFile: /u, caFile: /ca, certFile: /c, \
-                keyFile: /k}\ncontroller: {rebootCommand: [reboot, -f]}\n\
+                keyFile: /k}\ncontroller: {rebootCommand: [reboot, -f], remoteExec: false}\n\
                 alerts: {url: 'https://u:secret@h:8/secret?secret', urlFile: none, \
                 tokenFile: /t, caFile: /ca}\n\
                 images: {download: agent, maxDownloadRate: 2Mi/s, deltas: never, \
@@ -181,6 +182,7 @@ fn every_key_is_read_from_the_file() {
             "alerts.caFile=/ca",
             "debug=true",
             r#"controller.rebootCommand=["reboot","-f"]"#,
+            "controller.remoteExec=false",
             "cluster.store=etcds://e:1",
             "cluster.prefix=/p",
             "cluster.roles=node, coordinator",
@@ -311,7 +313,7 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "cluster.store" => "etcds://x:1",
         "cluster.roles" => "node",
         "cluster.listen" | "cluster.advertise" => "[::1]:2",
-        "api.clusterTls" | "cluster.remoteExec" => "false",
+        "api.clusterTls" | "cluster.remoteExec" | "controller.remoteExec" => "false",
         "cluster.streamDrainTimeout" => "1s",
         _ => "/x",
     };

@@ -17,6 +17,7 @@ const BUFFER_BYTES: usize = 16 << 10;
 
 /// Sends requests to one ioFog Controller. Never follows a redirect, and uses a proxy only as a
 /// tunnel for TLS, so credentials reach no other host.
+#[derive(Clone)]
 pub struct Client {
     url: String,
     agent: Agent,

@@ -36,7 +36,10 @@ pub const IOFOG_REPORT_MICROSERVICES_BYTES: usize = 60 << 10;
 pub const IOFOG_REPORT_ITEMS_BYTES: usize = 12 << 10;
 /// The length at which each text in a status report to the ioFog Controller is cut.
 pub const IOFOG_REPORT_TEXT_BYTES: usize = 512;
+/// Maximum number of logs and exec sessions that the ioFog Controller can have open.
+pub const IOFOG_MAX_SESSIONS: usize = 8;
 
+const _: () = assert!(IOFOG_MAX_SESSIONS < super::MAX_STREAMS, "leave streams for other clients");
 const _: () = assert!(
     IOFOG_REPORT_MICROSERVICES_BYTES + 2 * IOFOG_REPORT_ITEMS_BYTES + 16 * IOFOG_REPORT_TEXT_BYTES
         < 100_000,

@@ -22,6 +22,22 @@ pub const CONTROLLER_JWT_LIFETIME_MS: u64 = 600_000;
 pub const CONTROLLER_CLOCK_TOLERANCE_MS: u64 = 5_000;
 /// How long `controller.rebootCommand` may run before it is killed.
 pub const REBOOT_COMMAND_TIMEOUT_MS: u64 = 120_000;
+/// How long an exec session of the ioFog Controller waits for a new microservice to start.
+pub const CONTROLLER_SESSION_START_MS: u64 = 300_000;
+/// An exec session of the ioFog Controller ends after this long without input. The Controller does
+/// not always tell the agent that the user has left.
+pub const CONTROLLER_SESSION_IDLE_MS: u64 = 1_800_000;
+/// The most output in one frame of a session. After this much, the agent also waits until the ioFog
+/// Controller has received it.
+pub const CONTROLLER_SESSION_OUTPUT_BYTES: usize = 32 << 10;
+/// Maximum size of a message from the ioFog Controller, and of input that a shell has not read.
+pub const CONTROLLER_SESSION_INPUT_BYTES: usize = 1 << 20;
+/// The least time between two frames of output. The ioFog Controller drops frames that arrive
+/// faster than its router takes them.
+pub const CONTROLLER_SESSION_FRAME_GAP_MS: u64 = 40;
+/// The pause after a session's first frame of output, and after its last. The ioFog Controller
+/// reorders frames while it connects to its router, and drops those in transit when a session ends.
+pub const CONTROLLER_SESSION_PAUSE_MS: u64 = 500;
 
 const _: () = assert!(
     2 * CONTROLLER_PROVISION_TIMEOUT_MS + CONTROLLER_PUBLISH_TIMEOUT_MS < CLI_RESPONSE_TIMEOUT_MS

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::AgentContext;
 use super::stats::usage::UsageSamples;
+use crate::api::RemoteStreams;
 use crate::api::backend::{BackendError, BackendResult, ProvisionRequest};
 use crate::config::Config;
 use crate::domain::protocol::Event;
@@ -23,7 +24,12 @@ pub struct ControllerLink {
 }
 
 impl ControllerLink {
-    pub fn new(config: &Config, context: AgentContext, _: UsageSamples) -> Arc<Self> {
+    pub fn new(
+        config: &Config,
+        context: AgentContext,
+        _: UsageSamples,
+        _: RemoteStreams,
+    ) -> Arc<Self> {
         Arc::new(Self { context, identity_file: config.data_dir.value.join("iofog/identity.json") })
     }
 

@@ -8,6 +8,7 @@
 mod cleanup;
 mod commands;
 mod host;
+mod sessions;
 mod sync;
 
 use std::collections::BTreeSet;
@@ -17,8 +18,10 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 use parking_lot::{Mutex, MutexGuard};
 
+use self::sessions::OwnApi;
 use super::stats::usage::UsageSamples;
 use super::{AgentContext, now};
+use crate::api::RemoteStreams;
 use crate::api::backend::{BackendError, BackendResult, ProvisionRequest};
 use crate::config::Config;
 use crate::domain::ids::Source;
@@ -38,6 +41,7 @@ pub struct ControllerLink {
     usage_samples: UsageSamples,
     files: ControllerFiles,
     reboot_command: Vec<String>,
+    own_api: OwnApi,
     agent_started_at: BootInstant,
     /// Locked during provisioning and deprovisioning, so that only one of them runs at a time.
     request_lock: Mutex<()>,
@@ -57,12 +61,18 @@ struct LinkState {
 }
 
 impl ControllerLink {
-    pub fn new(config: &Config, context: AgentContext, usage_samples: UsageSamples) -> Arc<Self> {
+    pub fn new(
+        config: &Config,
+        context: AgentContext,
+        usage_samples: UsageSamples,
+        streams: RemoteStreams,
+    ) -> Arc<Self> {
         Arc::new(Self {
             context,
             usage_samples,
             files: ControllerFiles::new(&config.data_dir.value),
             reboot_command: config.reboot_command.value.clone(),
+            own_api: OwnApi { streams, remote_exec: config.controller_remote_exec.value },
             agent_started_at: now().instant,
             request_lock: Mutex::default(),
             state: Mutex::default(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, Select};
 
 use super::host::HostSampler;
+use super::sessions::SessionThreads;
 use super::{ControllerLink, LinkState, cleanup, commands};
 use crate::agent::now;
 use crate::domain::ids::Source;
@@ -28,6 +29,7 @@ struct SyncThread<'a> {
     /// with this error, instead of being sent with the device's time.
     clock_error: Option<ControllerError>,
     host: HostSampler,
+    sessions: SessionThreads,
     progress: Progress,
     /// The host directories (volume mounts and configuration) that containers mount according to
     /// the ioFog Controller's latest definitions.
@@ -71,6 +73,12 @@ pub fn run(link: &ControllerLink, identity: &Identity, stop: &Receiver<()>) {
         client,
         clock_error: None,
         host: HostSampler::new(&identity.url),
+        sessions: SessionThreads::new(
+            link.context.clone(),
+            link.own_api.clone(),
+            identity.clone(),
+            stop.clone(),
+        ),
         progress: Progress::Idle,
         directories: BTreeSet::new(),
         warnings: Vec::new(),
@@ -102,6 +110,7 @@ impl SyncThread<'_> {
             }
             let mut select = Select::new();
             select.recv(self.stop);
+            select.recv(self.sessions.ended());
             if self.progress != Progress::Idle {
                 select.recv(&status_changes);
             }
@@ -109,7 +118,10 @@ impl SyncThread<'_> {
                 Duration::from_micros(deadline.since(sync_time()).0.saturating_mul(second_ms))
             });
             let _ = select.ready_timeout(wait);
-            events.push_back(SyncEvent::Tick);
+            // A step can send a request, so report only one ended session at a time.
+            events.push_back(
+                self.sessions.take_ended().map_or(SyncEvent::Tick, SyncEvent::SessionEnded),
+            );
         }
     }
 
@@ -165,6 +177,8 @@ impl SyncThread<'_> {
             }
             SyncEffect::Prune => commands::prune(link),
             SyncEffect::Reboot => commands::reboot(link),
+            SyncEffect::OpenSession(session) => self.sessions.open(session, self.client.clone()),
+            SyncEffect::CloseSession(session) => self.sessions.close(&session),
         }
         Some(None)
     }

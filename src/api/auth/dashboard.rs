@@ -128,9 +128,7 @@ impl AccessControl {
         found.ok_or_else(|| {
             let hint = match listener {
                 Listener::UiProxy(_) => NEW_URL_HINT,
-                Listener::Unix | Listener::Tcp | Listener::Coordinator { .. } => {
-                    "log in with an API token"
-                }
+                _ => "log in with an API token",
             };
             ApiError::new(Code::Unauthenticated, format!("not logged in; {hint}"))
         })

@@ -2,8 +2,8 @@
 
 use crate::domain::cluster::api_token::TokenRole;
 
-/// The access level of an API client. Except for the routes that a coordinator proxies, each role
-/// includes the permissions of the roles before it.
+/// The access level of an API client. Except for the routes that a coordinator or an ioFog
+/// Controller may use, each role includes the permissions of the roles before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Role {
     /// An API client without a token. May only use the routes that the configuration makes public.
@@ -11,6 +11,9 @@ pub enum Role {
     /// A coordinator on a stream of this node. May only read the output of cluster workloads,
     /// run commands in them, and check their resource limits.
     Proxy,
+    /// A session of an ioFog Controller. May only read the logs of that Controller's microservices,
+    /// and run commands in them.
+    Controller,
     /// An API client that may read status, but not the manifests or the output of workloads.
     ReadOnly,
     /// An API client that may manage the workloads, rollouts, secrets and registries of a cluster.

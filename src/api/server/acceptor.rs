@@ -208,6 +208,7 @@ impl Acceptor {
             Listener::Tcp => limits::MAX_IDLE_TCP_CONNECTIONS,
             Listener::UiProxy(_) => limits::MAX_IDLE_UI_CONNECTIONS,
             Listener::Coordinator { .. } => limits::CLUSTER_STREAMS_PER_NODE,
+            Listener::Controller { .. } => limits::MAX_STREAMS,
         };
         let waiting = || self.connections.iter().filter(|(_, other)| other.listener == listener);
         if waiting().count() < limit {

@@ -30,9 +30,10 @@ pub struct AuditEntry {
     /// When the request arrived, in Unix milliseconds.
     pub at: u64,
     /// The requesting user: `token:NAME`, `file:` and the start of the SHA-256 of a token from a
-    /// token file, `uid:` and the user ID of a client of the socket, `coordinator`, or `anonymous`.
+    /// token file, `uid:` and the user ID of a client of the socket, `coordinator`, `controller`,
+    /// or `anonymous`.
     pub user: String,
-    /// The client's address, `socket`, `bargee ui` or `coordinator`.
+    /// The client's address, `socket`, `bargee ui`, `coordinator` or `controller`.
     pub client: String,
     /// The request's method and URL, with long parts shortened. Its body is never recorded.
     pub request: String,

@@ -34,9 +34,9 @@ pub struct ControllerDefinitions {
 /// One entry of the ioFog Controller's microservice list.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Microservice {
-    /// The microservice's JSON object without `rebuild`, and with unordered lists such as
-    /// `portMappings` sorted. It is not validated here, so that an invalid microservice does not
-    /// affect the others.
+    /// The microservice's JSON object without `rebuild` and `execEnabled`, and with unordered lists
+    /// such as `portMappings` sorted. It is not validated here, so that an invalid microservice
+    /// does not affect the others.
     pub json: Value,
     /// True if the Controller asked for a new container since the previous definitions.
     pub rebuild: bool,

@@ -10,6 +10,7 @@ mod protocol;
 mod report;
 mod response;
 mod schedule;
+mod sessions;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -21,4 +22,5 @@ pub use protocol::{
     ControllerRequest, ControllerResponse, HostFacts, InvalidItem, NodeSnapshot, SavedState,
     SyncEffect, SyncEvent, WorkloadSample,
 };
+pub use sessions::{LogSession, LogSource, Session};
 pub use sync::ControllerSync;

@@ -18,6 +18,7 @@ use std::mem;
 use super::definitions::ControllerDefinitions;
 use super::protocol::{ControllerRequest, ControllerResponse, SyncEffect};
 use super::response::{self, Changes, Intervals, Resource};
+use super::sessions::{Session, Sessions};
 use crate::domain::ids::Uid;
 use crate::domain::status::ControllerError;
 use crate::domain::time::{BootInstant, Millis};
@@ -34,8 +35,13 @@ const DEFINITION_READS: [Resource; 5] = [
 ];
 
 /// The change flags that announce a change of the microservice list.
-const MICROSERVICE_FLAGS: [&str; 4] =
-    ["microserviceList", "microserviceConfig", "microserviceModels", "microserviceKnowledge"];
+const MICROSERVICE_FLAGS: [&str; 5] = [
+    "microserviceList",
+    "microserviceConfig",
+    "microserviceModels",
+    "microserviceKnowledge",
+    "execSessions",
+];
 
 /// How a poll of the ioFog Controller ended.
 #[derive(Debug)]
@@ -127,6 +133,9 @@ pub struct Poller {
     /// The microservices whose rebuild request was passed on to the reconciler but is not stored
     /// yet.
     unstored_rebuilds: BTreeSet<Uid>,
+    sessions: Sessions,
+    /// Whether the next poll reads the requests for logs, whatever the change flags say.
+    must_read_log_sessions: bool,
 }
 
 impl Poller {
@@ -140,6 +149,8 @@ impl Poller {
             applied: None,
             unsent_rebuilds: rebuilds,
             unstored_rebuilds: BTreeSet::new(),
+            sessions: Sessions::default(),
+            must_read_log_sessions: false,
         }
     }
 
@@ -162,6 +173,14 @@ impl Poller {
     /// Makes the next poll read all of the ioFog Controller's definitions, changed or not.
     pub fn require_full_read(&mut self) {
         self.full_read_at = BootInstant(0);
+    }
+
+    /// Records the end of a session. If that lets another one open, the next poll looks for it.
+    pub fn on_session_ended(&mut self, session: &Session) {
+        if self.sessions.on_ended(session) {
+            self.require_full_read();
+            self.must_read_log_sessions = true;
+        }
     }
 
     /// Returns when the current poll continues, or `None` between polls.
@@ -267,6 +286,9 @@ impl Poller {
             self.full_read_at = now + Millis(limits::IOFOG_FULL_READ_INTERVAL_MS);
         }
         let mut queue = VecDeque::new();
+        self.must_read_log_sessions |=
+            changes.is_set("microserviceLogs") || changes.is_set("fogLogs");
+        queue.extend(self.must_read_log_sessions.then_some(Resource::LogSessions));
         if is_full_read || changes.is_set("config") {
             queue.push_back(Resource::Config);
         }
@@ -317,6 +339,13 @@ impl Poller {
             Resource::Microservices => {
                 self.on_microservices(now, &mut reading, &response, effects)?;
             }
+            // A bad response is retried by the next poll, and must not hold up the definitions.
+            Resource::LogSessions => {
+                if let Ok(entries) = response::entries(resource, &response) {
+                    self.must_read_log_sessions = false;
+                    self.sessions.on_log_sessions(&entries, effects);
+                }
+            }
             _ if response.status == 404 && reading.changes.may_lack(resource) => {}
             _ => {
                 let entries = response::entries(resource, &response)?;
@@ -341,6 +370,7 @@ impl Poller {
         let known_rebuilds = self.unsent_rebuilds.len();
         let room = limits::MAX_WORKLOADS.saturating_sub(known_rebuilds);
         self.unsent_rebuilds.extend(response::rebuild_requests(&entries).take(room));
+        self.sessions.on_microservices(&entries, effects);
         response::fill(&mut reading.draft, Resource::Microservices, entries)?;
 
         let list_hash = hash(&reading.draft.microservices);

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::definitions::{ControllerDefinitions, ControllerItem};
+use super::sessions::Session;
 use crate::domain::ids::Uid;
 use crate::domain::spec::ItemKind;
 use crate::domain::status::{ControllerError, ControllerState, NodeStatus, WorkloadStatus};
@@ -24,6 +25,9 @@ pub enum SyncEvent {
     /// The definitions of the latest [`SyncEffect::Apply`] are durable, and the node's published
     /// status reflects them.
     Stored,
+    /// The session of a [`SyncEffect::OpenSession`] has ended. Send this only while no request is
+    /// in flight, because an older response would still ask for the session.
+    SessionEnded(Session),
 }
 
 /// An output of [`ControllerSync::step`](super::ControllerSync::step). Execute effects in order.
@@ -46,6 +50,10 @@ pub enum SyncEffect {
     /// The ioFog Controller asked the node to reboot. The request is already acknowledged, so the
     /// node does not receive it again after the reboot.
     Reboot,
+    /// Serve this session in the background, and answer with [`SyncEvent::SessionEnded`].
+    OpenSession(Session),
+    /// End this session, because the ioFog Controller no longer asks for it.
+    CloseSession(Session),
 }
 
 /// An HTTP request to the ioFog Controller, without the node's credential.

@@ -33,8 +33,8 @@ const UNORDERED_LISTS: [&str; 10] = [
     "/knowledge/items",
 ];
 
-/// The change flags, or a part of the node's desired state. The ioFog Controller serves each on its
-/// own route.
+/// The change flags, the requests for logs, or a part of the node's desired state. The ioFog
+/// Controller serves each on its own route.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Resource {
     Changes,
@@ -44,6 +44,7 @@ pub enum Resource {
     Models,
     Knowledge,
     Microservices,
+    LogSessions,
 }
 
 impl Resource {
@@ -57,13 +58,17 @@ impl Resource {
             Self::Models => "agent/models",
             Self::Knowledge => "agent/knowledge",
             Self::Microservices => "agent/microservices",
+            Self::LogSessions => "agent/logs/sessions",
         };
         ControllerRequest { method: "GET", path, body: None }
     }
 
     /// Returns the resource's name in the Controller's routes and responses.
     pub fn name(self) -> &'static str {
-        self.request().path.trim_start_matches("agent/")
+        match self {
+            Self::LogSessions => "logSessions",
+            _ => self.request().path.trim_start_matches("agent/"),
+        }
     }
 }
 
@@ -195,7 +200,7 @@ pub fn fill(
     }
     let mut ignored = BTreeSet::new();
     match resource {
-        Resource::Changes | Resource::Config => {}
+        Resource::Changes | Resource::Config | Resource::LogSessions => {}
         Resource::Registries => definitions.registries = typed(by_id, &mut ignored),
         Resource::VolumeMounts => definitions.volume_mounts = volume_mounts(by_id, &mut ignored)?,
         Resource::Models => definitions.models = typed(by_id, &mut ignored),
@@ -252,7 +257,8 @@ fn microservices(
     microservices
 }
 
-fn parse_uuid(text: &str) -> Option<Uid> {
+/// Returns `text` as an ID if it is safe as a file name and in a URL.
+pub fn parse_uuid(text: &str) -> Option<Uid> {
     let is_valid = (1..=MAX_UUID_BYTES).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     is_valid.then(|| Uid::new(text))
@@ -262,6 +268,7 @@ fn parse_uuid(text: &str) -> Option<Uid> {
 fn normalize(mut json: Value) -> Value {
     if let Some(members) = json.as_object_mut() {
         members.remove("rebuild");
+        members.remove("execEnabled");
     }
     for pointer in UNORDERED_LISTS {
         if let Some(Value::Array(list)) = json.pointer_mut(pointer) {

@@ -69,6 +69,7 @@ impl ControllerSync {
             SyncEvent::Tick => {}
             SyncEvent::Response(response) => self.on_response(now, response, &mut effects),
             SyncEvent::Stored => self.poller.on_stored(),
+            SyncEvent::SessionEnded(session) => self.poller.on_session_ended(&session),
             SyncEvent::Status(snapshot) => {
                 if matches!(self.in_flight, Some(InFlight::StatusCollection)) {
                     let report = self.reporter.build(&snapshot, self.poller.applied());

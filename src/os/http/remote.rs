@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use rustls_pki_types::ServerName;
 
+use super::tunnel::Proxy;
 use super::unix::Endpoint;
 use crate::limits::CLI_CONNECT_TIMEOUT_MS;
 use crate::os::tcp;
@@ -131,8 +132,24 @@ impl Remote {
     /// Without TLS the result is really a TCP socket, on which everything except the address
     /// methods of `UnixStream` works the same way.
     pub fn open(&self, timeout: Duration) -> Result<UnixStream, RemoteError> {
+        self.open_through(None, timeout)
+    }
+
+    /// Like [`Self::open`], but connects through a tunnel if there is a `proxy`.
+    pub fn open_through(
+        &self,
+        proxy: Option<&Proxy>,
+        timeout: Duration,
+    ) -> Result<UnixStream, RemoteError> {
         let open = || -> io::Result<UnixStream> {
-            let stream = self.connect_tcp(timeout)?;
+            let stream = match proxy {
+                None => Self::connect_tcp((self.url.host(), self.url.port), timeout)?,
+                Some(proxy) => {
+                    let stream = Self::connect_tcp(proxy.address.as_str(), timeout)?;
+                    proxy.open_tunnel(&stream, &self.url.authority())?;
+                    stream
+                }
+            };
             tcp::set_options(&stream)?;
             let Some(config) = &self.tls else { return Ok(OwnedFd::from(stream).into()) };
             tls::connect(config, &self.url.host, stream, timeout)
@@ -140,9 +157,9 @@ impl Remote {
         open().map_err(|cause| RemoteError::Connect { url: self.url.clone(), cause })
     }
 
-    fn connect_tcp(&self, timeout: Duration) -> io::Result<TcpStream> {
+    fn connect_tcp(host: impl ToSocketAddrs, timeout: Duration) -> io::Result<TcpStream> {
         let mut result = Err(io::Error::other("the host name has no address"));
-        for address in (self.url.host(), self.url.port).to_socket_addrs()? {
+        for address in host.to_socket_addrs()? {
             result = result.or_else(|_| TcpStream::connect_timeout(&address, timeout));
         }
         result

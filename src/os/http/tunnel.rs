@@ -26,6 +26,11 @@ impl Proxy {
         Ok(proxy::for_host(host)?.as_ref().map(Self::new))
     }
 
+    /// Returns the proxy for a request to `url`, by the rules of [`proxy::for_url`].
+    pub fn for_url(url: &ureq::http::Uri) -> io::Result<Option<Self>> {
+        Ok(proxy::for_url(url)?.as_ref().map(Self::new))
+    }
+
     fn new(proxy: &ureq::Proxy) -> Self {
         let authorization = proxy.username().map(|user| {
             let pair = format!("{user}:{}", proxy.password().unwrap_or_default());

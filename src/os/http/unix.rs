@@ -143,10 +143,21 @@ pub fn upgrade(
     body: &[u8],
     timeout: Duration,
 ) -> Result<Upgraded, Error> {
+    upgrade_with("POST", endpoint, target, body, timeout)
+}
+
+/// Like [`upgrade`], with another HTTP method.
+pub fn upgrade_with(
+    method: &str,
+    endpoint: &dyn Endpoint,
+    target: &str,
+    body: &[u8],
+    timeout: Duration,
+) -> Result<Upgraded, Error> {
     let mut stream = endpoint.connect(Some(timeout))?;
     stream.set_read_timeout(Some(timeout))?;
     let head = format!(
-        "POST {target} HTTP/1.1\r\n{}Connection: Upgrade\r\nUpgrade: tcp\r\n\
+        "{method} {target} HTTP/1.1\r\n{}Connection: Upgrade\r\nUpgrade: tcp\r\n\
          Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
         endpoint.header_lines(),
         body.len()

@@ -47,6 +47,8 @@ impl Logger {
             // and errors.
             .filter_module("ureq", LevelFilter::Warn)
             .filter_module("ureq_proto", LevelFilter::Warn)
+            // `tungstenite` logs credentials and the contents of messages at trace level.
+            .filter_module("tungstenite", LevelFilter::Warn)
             .build();
         let logger: &Self = Box::leak(Box::new(Self { filter, writer, reports }));
         log::set_max_level(level);

@@ -41,11 +41,17 @@ impl Controller {
     pub fn start_with(version: Version, tls: Option<Arc<ServerConfig>>) -> Self {
         let upstream: Upstream = match env::var("BARGEE_TEST_CONTROLLER_URL") {
             Ok(url) if version == Version::V3_7 => Arc::new(move |request| forward(&url, request)),
-            _ => {
-                let fake = Mutex::new(FakeController::new(version));
-                Arc::new(move |request| fake.lock().handle(request))
-            }
+            _ => fake(version),
         };
+        Self::start_on(upstream, tls)
+    }
+
+    /// Like [`Self::start`], for a test that cannot use a real Controller.
+    pub fn start_fake(tls: Option<Arc<ServerConfig>>) -> Self {
+        Self::start_on(fake(Version::V3_7), tls)
+    }
+
+    fn start_on(upstream: Upstream, tls: Option<Arc<ServerConfig>>) -> Self {
         let application = format!("test-{:x}", RandomState::new().hash_one(()));
         let proxy = Proxy::start(upstream.clone(), tls);
         let mut controller = Self { proxy, application, agent: String::new(), upstream };
@@ -203,6 +209,11 @@ pub fn until_only_running(device: &Device, names: &[&str]) {
 
 fn text(value: &Value) -> String {
     value.as_str().unwrap().to_owned()
+}
+
+fn fake(version: Version) -> Upstream {
+    let fake = Mutex::new(FakeController::new(version));
+    Arc::new(move |request| fake.lock().handle(request))
 }
 
 /// Sends a request to the real Controller at `url`.

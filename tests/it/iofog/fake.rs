@@ -14,6 +14,8 @@ const MAX_BODY_BYTES: usize = 100 << 10;
 
 const FLAGS: [&str; 6] =
     ["config", "microserviceList", "registries", "volumeMounts", "prune", "reboot"];
+/// The change flags for logs and exec, which Controller 3.0 lacks.
+const SESSION_FLAGS: [&str; 3] = ["execSessions", "microserviceLogs", "fogLogs"];
 
 /// The fields of an agent's status report for which the Controller accepts only integers.
 const INTEGER_STATUS_FIELDS: [&str; 10] = [
@@ -80,6 +82,9 @@ pub struct FakeController {
     data: BTreeMap<String, Value>,
     /// The volume mounts that are linked to the agent, without their data.
     mounts: Vec<Value>,
+    log_sessions: Vec<Value>,
+    /// The microservices with `execEnabled`.
+    exec_enabled: BTreeSet<String>,
 }
 
 fn error(status: u16) -> Response {
@@ -117,6 +122,8 @@ impl FakeController {
             registries: vec![built_in(1, "registry.hub.docker.com"), built_in(2, "from_cache")],
             data: BTreeMap::new(),
             mounts: Vec::new(),
+            log_sessions: Vec::new(),
+            exec_enabled: BTreeSet::new(),
         }
     }
 
@@ -142,6 +149,9 @@ impl FakeController {
                 }
                 _ => error(401),
             },
+            (method, ["microservices", uuid, kind @ ("logs" | "exec")]) => {
+                self.request_session(method, uuid, kind, body)
+            }
             (method, [kind @ ("application" | "microservices"), route @ ..]) => {
                 self.handle_application(method, kind, route, body)
             }
@@ -213,6 +223,9 @@ impl FakeController {
                         changes[flag] = self.flags.contains_key(flag).into();
                     }
                 }
+                for flag in SESSION_FLAGS.into_iter().filter(|_| self.version == Version::V3_7) {
+                    changes[flag] = self.flags.contains_key(flag).into();
+                }
                 (200, changes)
             }
             ("PATCH", ["config", "changes"]) => {
@@ -240,6 +253,15 @@ impl FakeController {
                 self.microservices.iter_mut().for_each(|one| one.rebuild &= !one.is_active);
                 (200, json!({"microservices": list}))
             }
+            ("GET", ["logs", "sessions"]) => (200, json!({"logSessions": self.log_sessions})),
+            ("GET", ["logs", kind, uuid, id]) => {
+                let key = if *kind == "iofog" { "iofogUuid" } else { "microserviceUuid" };
+                let mut all = self.log_sessions.iter_mut();
+                let found = all.find(|one| one["sessionId"] == *id && one[key] == *uuid);
+                found.unwrap()["status"] = "ACTIVE".into();
+                (101, Value::Null)
+            }
+            ("GET", ["exec", _]) => (101, Value::Null),
             ("PUT", ["status"]) => self.report_status(body),
             ("POST", ["deprovision"]) if !body["microserviceUuids"].is_array() => error(400),
             ("POST", ["deprovision"]) => {
@@ -249,6 +271,26 @@ impl FakeController {
             }
             _ => error(404),
         }
+    }
+
+    /// Handles an operator's request for logs or exec. Unlike a real Controller, takes the options
+    /// of the logs from `body`, and does not check `uuid`.
+    fn request_session(&mut self, method: &str, uuid: &str, kind: &str, body: &Value) -> Response {
+        if kind == "exec" {
+            self.exec_enabled.retain(|other| other != uuid);
+            self.exec_enabled.extend((method == "POST").then(|| uuid.to_owned()));
+            self.raise("execSessions");
+            return (204, Value::Null);
+        }
+        let (key, flag) = match uuid == self.agent {
+            true => ("iofogUuid", "fogLogs"),
+            false => ("microserviceUuid", "microserviceLogs"),
+        };
+        let id = self.next_id();
+        let session = json!({key: uuid, "sessionId": id, "tailConfig": body, "status": "PENDING"});
+        self.log_sessions.push(session.clone());
+        self.raise(flag);
+        (200, session)
     }
 
     fn report_status(&mut self, body: &Value) -> Response {
@@ -292,6 +334,7 @@ impl FakeController {
             "runAsUser": "", "platform": "", "runtime": "", "cdiDevices": [], "capAdd": [],
             "capDrop": [], "schedule": 50,
         });
+        later_fields["execEnabled"] = self.exec_enabled.contains(&microservice.uuid).into();
         later_fields["application"] = microservice.application.as_str().into();
         match self.version {
             Version::V3_0 => fields["rootHostAccess"] = false.into(),

@@ -11,4 +11,5 @@ mod faults;
 mod lifecycle;
 mod proxy;
 mod recordings;
+mod sessions;
 mod sync;

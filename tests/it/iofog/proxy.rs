@@ -6,14 +6,27 @@ use std::net::TcpListener;
 use std::sync::Arc;
 
 use bargee::os::{clock, thread};
+use crossbeam_channel::{Receiver, Sender, unbounded};
 use parking_lot::Mutex;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::Value;
+use tungstenite::WebSocket;
+use tungstenite::handshake::derive_accept_key;
+use tungstenite::protocol::Role;
 
 use super::fake::{Request, Response};
+use crate::support::DEADLINE;
 
 /// Sends a request to a Controller.
 pub type Upstream = Arc<dyn Fn(&Request) -> Response + Send + Sync>;
+
+/// A connection from the agent, with or without TLS.
+pub trait Stream: Read + Write + Send {}
+
+impl<T: Read + Write + Send> Stream for T {}
+
+/// The Controller's end of a WebSocket that the agent has opened.
+pub type AgentSocket = WebSocket<Box<dyn Stream>>;
 
 /// A way in which a Controller misbehaves.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +58,7 @@ struct State {
 pub struct Proxy {
     pub url: String,
     state: Arc<Mutex<State>>,
+    websockets: Receiver<AgentSocket>,
 }
 
 impl Proxy {
@@ -55,18 +69,26 @@ impl Proxy {
         let url = format!("{scheme}://{}", listener.local_addr().unwrap());
         let state = Arc::<Mutex<State>>::default();
         let shared = state.clone();
+        let (opened, websockets) = unbounded();
         let accept = move || {
             for socket in listener.incoming().flatten() {
                 let (state, upstream, tls) = (shared.clone(), upstream.clone(), tls.clone());
+                let opened = opened.clone();
+                socket.set_read_timeout(Some(DEADLINE)).unwrap();
                 let run = move || match tls.map(|config| ServerConnection::new(config).unwrap()) {
-                    Some(tls) => serve(StreamOwned::new(tls, socket), &state, &upstream),
-                    None => serve(socket, &state, &upstream),
+                    Some(tls) => serve(StreamOwned::new(tls, socket), &state, &upstream, &opened),
+                    None => serve(socket, &state, &upstream, &opened),
                 };
                 thread::spawn("controller-request", run).unwrap();
             }
         };
         thread::spawn("controller-proxy", accept).unwrap();
-        Self { url, state }
+        Self { url, state, websockets }
+    }
+
+    /// Waits for the next WebSocket that the Controller has accepted.
+    pub fn accept_websocket(&self) -> AgentSocket {
+        self.websockets.recv_timeout(DEADLINE).unwrap()
     }
 
     pub fn set_fault(&self, fault: Option<Fault>) {
@@ -85,10 +107,15 @@ impl Proxy {
     }
 }
 
-/// Handles one request and closes the connection.
-fn serve(stream: impl Read + Write, state: &Mutex<State>, upstream: &Upstream) -> Option<()> {
+/// Handles one request and closes the connection, or passes it to `opened` as a WebSocket.
+fn serve(
+    stream: impl Stream + 'static,
+    state: &Mutex<State>,
+    upstream: &Upstream,
+    opened: &Sender<AgentSocket>,
+) -> Option<()> {
     let mut stream = BufReader::new(stream);
-    let request = read_request(&mut stream)?;
+    let (request, websocket_key) = read_request(&mut stream)?;
     let is_list = request.path == "/agent/microservices";
     let fault = {
         let mut state = state.lock();
@@ -116,6 +143,16 @@ fn serve(stream: impl Read + Write, state: &Mutex<State>, upstream: &Upstream) -
             (status, if body.is_null() { String::new() } else { body.to_string() })
         }
     };
+    if status == 101 {
+        let key = derive_accept_key(websocket_key?.as_bytes());
+        let response = format!(
+            "HTTP/1.1 101 X\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+             Sec-WebSocket-Accept: {key}\r\n\r\n"
+        );
+        let mut stream: Box<dyn Stream> = Box::new(stream.into_inner());
+        stream.write_all(response.as_bytes()).and_then(|()| stream.flush()).ok()?;
+        return opened.send(WebSocket::from_raw_socket(stream, Role::Server, None)).ok();
+    }
     let (now, length) = (clock::wall_ms(), body.len());
     let response = format!(
         "HTTP/1.1 {status} X\r\nX-Timestamp: {now}\r\nContent-Type: application/json\r\n\
@@ -124,7 +161,8 @@ fn serve(stream: impl Read + Write, state: &Mutex<State>, upstream: &Upstream) -
     stream.get_mut().write_all(response.as_bytes()).ok()
 }
 
-fn read_request(stream: &mut impl BufRead) -> Option<Request> {
+/// Returns the next request and its `Sec-WebSocket-Key`.
+fn read_request(stream: &mut impl BufRead) -> Option<(Request, Option<String>)> {
     let lines = stream.lines().map_while(Result::ok);
     let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
     let header = |name: &str| {
@@ -134,10 +172,11 @@ fn read_request(stream: &mut impl BufRead) -> Option<Request> {
     let mut body = vec![0; header("content-length").map_or(0, |length| length.parse().unwrap())];
     stream.read_exact(&mut body).ok()?;
     let mut words = head.first()?.split(' ');
-    Some(Request {
+    let request = Request {
         method: words.next()?.to_owned(),
         path: words.next()?.strip_prefix("/api/v3")?.to_owned(),
         authorization: header("authorization"),
         body: serde_json::from_slice(&body).unwrap_or_default(),
-    })
+    };
+    Some((request, header("sec-websocket-key")))
 }

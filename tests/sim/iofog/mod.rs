@@ -180,7 +180,10 @@ impl Simulation {
                 SyncEffect::Apply(definitions) => self.apply(*definitions),
                 SyncEffect::Save(saved) => self.saved = saved,
                 SyncEffect::Connection(state) => self.connection = state,
-                SyncEffect::Prune | SyncEffect::Reboot => self.check(false, "invented a request"),
+                SyncEffect::Prune
+                | SyncEffect::Reboot
+                | SyncEffect::OpenSession(_)
+                | SyncEffect::CloseSession(_) => self.check(false, "invented a request"),
             }
         }
     }

@@ -3,6 +3,7 @@
 mod polls;
 mod reports;
 mod responses;
+mod sessions;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
