@@ -432,7 +432,7 @@ impl Engine {
     pub fn remove_network(&self, name: &str) -> EngineResult<()> {
         match self {
             Self::Docker(docker) => docker.remove_network(name),
-            // bargee creates no networks on containerd, where pods use the device's CNI network.
+            // On containerd, a network exists only in the hosts files of its containers.
             Self::Containerd(_) => Ok(()),
         }
     }

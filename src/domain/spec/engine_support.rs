@@ -7,7 +7,7 @@
 
 use self::Support::{Emulated, Native, Unsupported};
 use super::health_check::{HealthCheck, Test};
-use super::network::Network;
+use super::network::{Network, NetworkOptions, StaticAddresses};
 use super::security::SecurityOpt;
 use super::workload::{MountSource, Spec};
 use crate::domain::ids::EngineKind;
@@ -245,12 +245,19 @@ pub const TABLE: &[FieldSupport] = &[
     for_values(("spec.network", "the network of another workload"), NOT_ON_CONTAINERD, |s| {
         s.network.owner().is_some()
     }),
-    // On containerd, network aliases are accepted, although neither they nor workload names
-    // resolve.
+    // On containerd, a network only decides which names the agent writes to a hosts file.
     unchecked("spec.networks", AGENT_ON_CONTAINERD),
-    for_values(("spec.networks", "anything but aliases on default"), NOT_ON_CONTAINERD, |s| {
-        s.network.is_customized()
+    for_values(("spec.networks", "an external network"), NOT_ON_CONTAINERD, |s| {
+        s.network.attachments().any(|(_, one)| one.external)
     }),
+    for_values(("spec.networks", "a static address"), NOT_ON_CONTAINERD, |s| {
+        s.network.attachments().any(|(_, one)| one.addresses != StaticAddresses::default())
+    }),
+    for_values(
+        ("spec.networks", "a driver, driver option, subnet, internal or ipv6"),
+        NOT_ON_CONTAINERD,
+        |s| s.network.attachments().any(|(_, one)| one.options != NetworkOptions::default()),
+    ),
     // Before API 1.44, Docker takes one MAC address for the whole container.
     for_values(
         ("spec.networks", "a second MAC address"),
@@ -267,7 +274,7 @@ pub const TABLE: &[FieldSupport] = &[
     unchecked("spec.networks.NAME.ipv6Address", NOT_ON_CONTAINERD),
     unchecked("spec.networks.NAME.macAddress", NOT_ON_CONTAINERD),
     unchecked("spec.networks.NAME.external", NOT_ON_CONTAINERD),
-    unchecked("spec.networks.NAME.engineName", NOT_ON_CONTAINERD),
+    unchecked("spec.networks.NAME.engineName", AGENT_ON_CONTAINERD),
     unchecked("spec.networks.NAME.driver", NOT_ON_CONTAINERD),
     unchecked("spec.networks.NAME.driverOptions", NOT_ON_CONTAINERD),
     unchecked("spec.networks.NAME.internal", NOT_ON_CONTAINERD),
@@ -279,9 +286,7 @@ pub const TABLE: &[FieldSupport] = &[
     native("spec.hostname"),
     // Podman's Docker-compatible API ignores the domain name, and the CRI has no field for it.
     checked("spec.domainname", ONLY_DOCKER, |s| s.security_context.domainname.is_some()),
-    // `extraHosts` is unsupported on containerd, because the CRI expects its client to provide
-    // `/etc/hosts`.
-    checked("spec.extraHosts", NOT_ON_CONTAINERD, |s| !s.security_context.extra_hosts.is_empty()),
+    unchecked("spec.extraHosts", AGENT_ON_CONTAINERD),
     native("spec.dns"),
     // containerd writes a `resolv.conf` without name servers if `dnsSearch` or `dnsOptions` is set
     // without `dns`.

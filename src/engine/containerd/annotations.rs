@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
+use super::hosts_file::Names;
 use crate::domain::runtime::PublishedPort;
 use crate::domain::spec::{LogSpec, Port};
 
@@ -20,6 +21,8 @@ const LOG: &str = "bargee.log";
 /// The annotation that holds a JSON patch for the container's OCI spec, with the settings that the
 /// CRI has no field for.
 const RUNTIME: &str = "bargee.runtime";
+/// The annotation that holds the container's [`Names`] as JSON.
+const NAMES: &str = "bargee.names";
 
 const ALL_ADDRESSES: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
@@ -35,11 +38,12 @@ pub(super) struct Annotations {
     pub log_limits: Option<(u64, u32)>,
     /// A JSON patch for the container's OCI spec, with the settings that the CRI has no field for.
     pub oci_patch: Option<String>,
+    /// The input for the hosts files. `None` if an older agent created the container.
+    pub names: Option<Names>,
 }
 
 impl Annotations {
-    /// Encodes the container's ports, image ID, stop signal, log limits and OCI patch as a CRI
-    /// annotation map.
+    /// Encodes the values as a CRI annotation map.
     pub fn encode(&self) -> BTreeMap<String, String> {
         let ports: Vec<String> =
             self.ports.iter().map(|port| published_port(port).to_string()).collect();
@@ -51,6 +55,7 @@ impl Annotations {
             (STOP_SIGNAL, self.stop_signal.clone()),
             (LOG, log),
             (RUNTIME, self.oci_patch.clone()),
+            (NAMES, self.names.as_ref().and_then(|names| serde_json::to_string(names).ok())),
         ];
         texts.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect()
     }
@@ -69,6 +74,7 @@ impl Annotations {
             stop_signal: get(STOP_SIGNAL),
             log_limits: log,
             oci_patch: get(RUNTIME),
+            names: get(NAMES).and_then(|text| serde_json::from_str(&text).ok()),
         }
     }
 }
@@ -123,6 +129,7 @@ mod tests {
             stop_signal: Some("SIGINT".into()),
             log_limits: Some((10, 3)),
             oci_patch: Some("{}".into()),
+            names: Some(Names { hostname: Some("web".into()), ..Names::default() }),
         };
         let written = annotations.encode();
         assert_eq!(
@@ -153,5 +160,6 @@ mod tests {
         assert_eq!(STOP_SIGNAL, "bargee.stop-signal");
         assert_eq!(LOG, "bargee.log");
         assert_eq!(RUNTIME, "bargee.runtime");
+        assert_eq!(NAMES, "bargee.names");
     }
 }

@@ -1,9 +1,11 @@
 //! Builds the CRI pod sandbox and container configurations for a workload. Performs no I/O.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use super::annotations::{self, Annotations};
 use super::convert::{CgroupDriver, Image};
+use super::hosts_file::Names;
 use super::wire::cri::{
     CdiDevice, ContainerConfig, ContainerMetadata, ImageSpec, KeyValue, LinuxContainerConfig,
     LinuxPodSandboxConfig, Mount, PodSandboxConfig, PodSandboxMetadata, PortMapping,
@@ -52,6 +54,7 @@ pub(super) fn build_configs(
         stop_signal: spec.stop.signal.clone().or_else(|| inputs.image.stop_signal.clone()),
         log_limits: annotations::log_limits(&spec.log),
         oci_patch: runtime_spec::build_patch(spec, hostname(request)),
+        names: Some(names(request)),
     };
     let annotations = metadata.encode();
     let container = container_config(request, &inputs, annotations.clone());
@@ -63,6 +66,24 @@ pub(super) fn build_configs(
 fn hostname(request: &NewContainer) -> &str {
     let manifest = &request.manifest;
     manifest.spec.security_context.hostname.as_deref().unwrap_or(manifest.key.name.as_str())
+}
+
+fn names(request: &NewContainer) -> Names {
+    let networks = request.networks.iter();
+    let hosts = request.manifest.spec.security_context.extra_hosts.iter();
+    Names {
+        hostname: Some(hostname(request).to_owned()),
+        networks: networks.map(|network| (network.name.clone(), network.aliases.clone())).collect(),
+        extra_hosts: hosts.map(|(name, address)| (name.clone(), address.to_string())).collect(),
+    }
+}
+
+/// Asks CNI to give the pod sandbox this address. The sandbox's creation fails if it is taken.
+///
+/// The CRI has no field for this. containerd copies the pod's UID verbatim into `CNI_ARGS`, a list
+/// separated by semicolons, from which the `host-local` plugin reads the argument `IP`.
+pub(super) fn request_address(sandbox: &mut PodSandboxConfig, address: IpAddr) {
+    sandbox.metadata.get_or_insert_default().uid.push_str(&format!(";IP={address}"));
 }
 
 fn sandbox_config(

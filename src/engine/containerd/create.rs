@@ -1,5 +1,6 @@
 //! Creates and starts containerd containers, each in its own pod sandbox.
 
+use std::cell::Cell;
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -20,7 +21,7 @@ use crate::domain::runtime::EngineErrorKind::{
 };
 use crate::domain::runtime::EngineResult;
 use crate::domain::runtime::container::label;
-use crate::domain::spec::{Port, Spec, image_ref};
+use crate::domain::spec::{HostAddress, Network, Port, Spec, image_ref};
 use crate::engine::host::paths;
 use crate::limits::SILENT_PULL_TIMEOUT_MS;
 
@@ -79,11 +80,7 @@ impl Containerd {
         match_declared_paths(&mut container.mounts, &image.volumes);
         let runtime_handler = spec.runtime.clone().unwrap_or_default();
         let sandbox = cri::RunPodSandboxRequest { config: Some(sandbox), runtime_handler };
-        let created = self.create_gate.run(
-            self.client.timeouts.read,
-            || create_sandbox_and_container(&self.client, &rpc, sandbox.clone(), container.clone()),
-            || remove::remove_sandboxes_named(&self.client, new.name.as_str()),
-        );
+        let created = self.create_pod(&rpc, new, &sandbox, &container);
         let id = created.inspect_err(|error| {
             if error.kind != NameConflict && !error.kind.is_result_unknown() {
                 self.dirs.remove_log(new.name.as_str());
@@ -95,11 +92,42 @@ impl Containerd {
         Ok(id)
     }
 
+    /// Creates the pod sandbox and the container, in up to two attempts. The first asks for the
+    /// workload's last address, because programs such as nginx resolve a name only once.
+    fn create_pod(
+        &self,
+        rpc: &Rpc,
+        new: &NewContainer,
+        sandbox: &cri::RunPodSandboxRequest,
+        container: &cri::ContainerConfig,
+    ) -> EngineResult<ContainerId> {
+        let mut address = None;
+        if !new.networks.is_empty() {
+            // containerd misses this conflict if only one of the sandboxes asks for an address.
+            if !self.client.list_sandboxes(Some(new.name.as_str()))?.is_empty() {
+                return Err(rpc.error(NameConflict, "a pod sandbox with this name exists"));
+            }
+            address = self.networks.last_address(&new.manifest.key);
+        }
+        let address = Cell::new(address);
+        let attempt = || {
+            let mut sandbox = sandbox.clone();
+            if let Some(address) = address.take() {
+                config::request_address(sandbox.config.get_or_insert_default(), address);
+            }
+            create_sandbox_and_container(&self.client, rpc, sandbox, container.clone())
+        };
+        let clean_up = || remove::remove_sandboxes_named(&self.client, new.name.as_str());
+        self.create_gate.run(self.client.timeouts.read, attempt, clean_up)
+    }
+
     /// Starts a containerd container after checking that its host ports are free. See
     /// [`Engine::start`](crate::engine::Engine::start) for the errors.
     pub(crate) fn start(&self, id: &ContainerId) -> EngineResult<()> {
         let rpc = Rpc::write("start container", id.as_str(), START_CONTAINER);
-        let Some(status) = self.client.container_status(id.as_str())? else {
+        let response = self.client.verbose_status(id.as_str())?.unwrap_or_default();
+        let sandbox_id = convert::sandbox_id(&response).unwrap_or_default();
+        let Some(status) = response.status else {
             return Err(rpc.error(ContainerNotFound, "no such container"));
         };
         match status.state {
@@ -119,6 +147,7 @@ impl Containerd {
         self.limit_log(id.as_str(), log_dir, &annotations);
         let _reservation =
             self.port_reservations.reserve(&self.client, &rpc, &annotations.ports)?;
+        self.join_networks(&rpc, &sandbox_id, &status)?;
         let response = self.client.call::<()>(&rpc, &Id { id: id.to_string() })?;
         response.or_else(|status| handle_start_error(&self.client, &rpc, status))
     }
@@ -132,6 +161,14 @@ fn unsupported_setting(
 ) -> Option<&'static str> {
     if !spec.security_context.cdi_devices.is_empty() && !settings.has_cdi() {
         return Some("cdiDevices requires containerd 1.7 or later with enable_cdi = true");
+    }
+    let hosts = &spec.security_context.extra_hosts;
+    let has_names = !hosts.is_empty() || spec.network.is_customized();
+    if has_names && settings.visible_root().is_none() {
+        return Some("extraHosts and networks require access to containerd's data directory");
+    }
+    if spec.network == Network::None && hosts.values().any(|it| *it == HostAddress::Gateway) {
+        return Some("host-gateway requires a bridge network or the host network");
     }
     let has_command = spec.command.is_some() || !image.command.is_empty();
     (spec.entrypoint.as_ref().is_some_and(Vec::is_empty) && !has_command)

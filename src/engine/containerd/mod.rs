@@ -16,12 +16,14 @@ mod create_gate;
 mod events;
 mod exec;
 mod grpc;
+mod hosts_file;
 mod inventory;
 mod layers;
 mod load;
 mod log_rotation;
 mod log_watcher;
 mod logs;
+mod networks;
 mod ports;
 mod pull;
 mod pull_progress;
@@ -44,6 +46,7 @@ use self::annotations::Annotations;
 use self::client::{Client, Rpc};
 use self::create_gate::CreateGate;
 use self::log_watcher::LogWatcher;
+use self::networks::Networks;
 use self::ports::PortReservations;
 use self::state_dirs::StateDirs;
 use super::cancel_set::EventSlot;
@@ -66,6 +69,7 @@ pub struct Containerd {
     log_watcher: LogWatcher,
     create_gate: CreateGate,
     port_reservations: PortReservations,
+    networks: Networks,
     owners: Arc<OwnerCache>,
     /// Completed once the `VOLUME` directories of containers that an older agent created have been
     /// moved to their workloads' volumes.
@@ -104,6 +108,7 @@ impl Containerd {
             dirs: StateDirs::new(data_dir),
             create_gate: CreateGate::default(),
             port_reservations: PortReservations::default(),
+            networks: Networks::default(),
             owners: Arc::default(),
             volume_adoption: Once::new(),
             events: Mutex::default(),

@@ -81,7 +81,7 @@ impl Containerd {
             names.push(name_or_id.to_owned());
         }
         for sandbox in &sandboxes {
-            stop_sandbox(&self.client, sandbox)?;
+            self.leave_networks(sandbox)?;
         }
         for container in &containers {
             if container.state != cri::state::CREATED {

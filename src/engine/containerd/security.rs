@@ -53,8 +53,10 @@ pub(super) fn container_security_context(
         dns_options: _, devices: _, cdi_devices: _,
         // The CRI has no field for these. See `runtime_spec::build_patch`.
         sysctls: _, ulimits: _, shm_bytes: _, tmpfs: _, device_cgroup_rules: _,
+        // The adapter writes these to the hosts file.
+        extra_hosts: _,
         // Rejected on containerd.
-        init: _, domainname: _, extra_hosts: _,
+        init: _, domainname: _,
     } = &*spec.security_context;
     let has = |option: &SecurityOpt| security_opts.contains(option);
     let is_unconfined = has(&SecurityOpt::SeccompUnconfined);

@@ -490,7 +490,13 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ("spec.devices", "a target with a colon", "devices: [{source: '/dev/a:b'}]"),
     ("spec.network", "an external network", "network: lan"),
     ("spec.network", "the network of another workload", "network: workload:vpn"),
-    ("spec.networks", "anything but aliases on default", "networks: {a: {}}"),
+    ("spec.networks", "an external network", "networks: {a: {external: true}}"),
+    ("spec.networks", "a static address", "networks: {a: {macAddress: '02:42:ac:11:00:02'}}"),
+    (
+        "spec.networks",
+        "a driver, driver option, subnet, internal or ipv6",
+        "networks: {a: {internal: true}}",
+    ),
     (
         "spec.networks",
         "a second MAC address",
@@ -500,7 +506,6 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ("spec.domainname", "", "domainname: example.com"),
     ("spec.dnsSearch", "a list without dns", "dnsSearch: [example.com]"),
     ("spec.dnsOptions", "a list without dns", "dnsOptions: [rotate]"),
-    ("spec.extraHosts", "", "extraHosts: {a: ::1}"),
     ("spec.securityOpt", "an SELinux label", "securityOpt: [label=disable]"),
     ("spec.init", "", "init: true"),
     ("spec.healthCheck", "", "healthCheck: {test: [CMD, probe]}"),

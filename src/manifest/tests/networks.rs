@@ -143,8 +143,9 @@ fn workloads_must_agree_on_the_options_of_a_network() {
 }
 
 #[test]
-fn containerd_accepts_aliases_on_the_application_network() {
-    let text = workload("  networks: {default: {aliases: [db]}}\n  expose: [80]\n");
+fn containerd_accepts_plain_bridge_networks() {
+    let networks = "default: {aliases: [db]}, a: {driver: bridge}, b: {engineName: shared}";
+    let text = workload(&format!("  networks: {{{networks}}}\n  expose: [80]\n"));
     assert_eq!(errors(&text, Some(EngineKind::Containerd)), []);
 }
 

@@ -71,9 +71,8 @@ fn published_port_accepts_connections() {
     });
 }
 
-// Not on containerd: the CRI's pod network has no DNS.
 #[test]
-#[ignore = "test.sh --full docker podman"]
+#[ignore = "test.sh --full docker podman containerd"]
 fn names_resolve_within_an_application() {
     let agent = Agent::on(shared());
     let server =
@@ -90,7 +89,9 @@ fn names_resolve_within_an_application() {
         assert!(job_log(&agent, name).contains("hello\n"), "{name}");
     }
     assert_ne!(agent.workload("server").ip_address, "");
-    assert_eq!(agent.docker().networks(agent.node()).len(), 1);
+    if Kind::from_env() != Kind::Containerd {
+        assert_eq!(agent.docker().networks(agent.node()).len(), 1);
+    }
 }
 
 #[test]

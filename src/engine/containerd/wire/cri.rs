@@ -143,7 +143,7 @@ pub struct PodSandboxStatusResponse {
     pub status: Option<PodSandboxStatus>,
 }
 
-/// The CRI status of a pod sandbox: its state, network address and labels.
+/// The CRI status of a pod sandbox: its state, network address, labels and annotations.
 #[derive(Clone, PartialEq, Message)]
 pub struct PodSandboxStatus {
     #[prost(string, tag = "1")]
@@ -156,6 +156,8 @@ pub struct PodSandboxStatus {
     pub network: Option<PodSandboxNetworkStatus>,
     #[prost(btree_map = "string, string", tag = "7")]
     pub labels: BTreeMap<String, String>,
+    #[prost(btree_map = "string, string", tag = "8")]
+    pub annotations: BTreeMap<String, String>,
 }
 
 /// The IP address of a pod sandbox.

@@ -189,6 +189,10 @@ pub fn resolves_host_gateway_and_exposes_ports(engine: &EngineUnderTest) {
     let entry = read_log(engine, &details.id, None);
     let address: std::net::Ipv4Addr = entry.split_whitespace().next().unwrap().parse().unwrap();
     assert!(address.is_private() && details.ports.is_empty(), "{entry}");
+    if engine.kind() == EngineKind::Containerd {
+        // The CRI has no list of exposed ports.
+        return;
+    }
     let inspect = engine.api().container(details.id.as_str()).unwrap().inspect;
     assert!(inspect.to_string().contains("\"53/udp\""), "{inspect}");
 }

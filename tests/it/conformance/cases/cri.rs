@@ -225,3 +225,34 @@ pub fn exec_does_not_lose_final_output(engine: &EngineUnderTest) {
         assert_eq!((code, &output[..]), (0, &b"last\n"[..]));
     }
 }
+
+pub fn hosts_file_follows_the_containers_on_the_same_network(engine: &EngineUnderTest) {
+    let pod = |name: &str, network| on_network(shell(name, "sleep 600"), network, &[name]);
+    let client = run(engine, &pod("follower", "bargee-peers"));
+    let hosts = format!("/proc/{}/root/etc/hosts", inspect_existing(engine, &client).pid);
+    let resolve = |name: &str| {
+        let text = fs::read_to_string(&hosts).unwrap();
+        let lines = text.lines().filter(|line| line.split(' ').nth(1) == Some(name));
+        lines.map(|line| line.split(' ').next().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    let address = |id| inspect_existing(engine, id).ip.unwrap();
+    let stranger = run(engine, &pod("stranger", "bargee-strangers"));
+    let mut peer = pod("followed", "bargee-peers");
+    let first = run(engine, &peer);
+    let first_address = address(&first);
+    assert_eq!(resolve("followed"), [first_address.as_str()]);
+    assert_eq!(resolve("stranger"), [""; 0]);
+    assert_eq!(engine.create(&peer).unwrap_err().kind, EngineErrorKind::NameConflict);
+
+    // The first container still holds the address that the second one asks for.
+    peer.name = bargee::domain::ids::ContainerName::new("bargee-followed-00000002");
+    let second = run(engine, &peer);
+    let second_address = address(&second);
+    engine.remove(first.as_str()).unwrap();
+    assert_eq!(resolve("followed"), [second_address.as_str()]);
+    engine.remove(second.as_str()).unwrap();
+    assert_eq!(resolve("followed"), [""; 0]);
+    for id in [client, stranger] {
+        engine.remove(id.as_str()).unwrap();
+    }
+}

@@ -339,7 +339,7 @@ pub fn sets_hostname_on_host_network(engine: &EngineUnderTest) {
 }
 
 pub fn adds_extra_hosts(engine: &EngineUnderTest) {
-    let line = "grep -w 'plc1\\|plc2' /etc/hosts | tr -s '\\t ' ' ' | sort";
+    let line = "grep -w 'plc1\\|plc2' /etc/hosts | awk '{print $1, $2}' | sort";
     let hosts = |name: &str| {
         shell_with_security(name, line, |isolation| {
             isolation.extra_hosts.insert("plc1".into(), "10.20.0.11".parse().unwrap());

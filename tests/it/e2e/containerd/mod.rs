@@ -4,6 +4,7 @@
 
 mod engine_down;
 mod images_and_volumes;
+mod names;
 mod recovery;
 
 use std::fs;
