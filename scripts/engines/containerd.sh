@@ -12,7 +12,8 @@ pid_file_of_containerd() { echo "$1/exec/containerd/containerd.pid"; }
 
 need_containerd_packages() {
     # The CNI plugin `portmap` needs iptables to publish ports.
-    need_commands containerd=containerd ctr=containerd runc=runc iptables=iptables ip=iproute2
+    need_commands containerd=containerd ctr=containerd runc=runc iptables=iptables ip=iproute2 \
+        tini-static=tini
     need_packages containernetworking-plugins
 }
 

@@ -318,7 +318,7 @@ pub const TABLE: &[FieldSupport] = &[
     native("spec.pid"),
     native("spec.ipc"),
     native("spec.shmSize"),
-    checked("spec.init", NOT_ON_CONTAINERD, |s| s.security_context.init),
+    unchecked("spec.init", AGENT_ON_CONTAINERD),
     native("spec.oomScoreAdj"),
     native("spec.resources"),
     native("spec.resources.cpus"),
@@ -480,11 +480,10 @@ mod tests {
     fn value_is_rejected_only_on_engines_that_do_not_support_it() {
         let mut spec = Spec::new("a");
         spec.security_context_mut().groups = vec!["20".to_owned(), "dialout".to_owned()];
-        spec.security_context_mut().init = true;
         spec.log.driver = "local".to_owned();
         assert_eq!(unsupported_fields(&spec, EngineKind::Docker), [""; 0]);
         assert_eq!(unsupported_fields(&spec, EngineKind::Podman), ["spec.log.driver"]);
-        let rejected = ["spec.groupAdd", "spec.init", "spec.log.driver"];
+        let rejected = ["spec.groupAdd", "spec.log.driver"];
         assert_eq!(unsupported_fields(&spec, EngineKind::Containerd), rejected);
         spec.log.driver = "k8s-file".to_owned();
         assert_eq!(unsupported_fields(&spec, EngineKind::Docker), ["spec.log.driver"]);

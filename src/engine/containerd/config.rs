@@ -260,13 +260,9 @@ mod tests {
         cgroup_driver: CgroupDriver,
     ) -> (PodSandboxConfig, ContainerConfig) {
         let image = Image {
-            diff_ids: Vec::new(),
             id: "sha256:1".into(),
-            size: 1,
-            created_ms: 0,
             stop_signal: Some("SIGQUIT".into()),
-            volumes: Vec::new(),
-            command: Vec::new(),
+            ..Image::default()
         };
         let ports = spec.ports.clone();
         let inputs = CreateInputs {

@@ -168,7 +168,7 @@ pub(super) fn empty_sandbox_details(sandbox: cri::PodSandboxStatus) -> Container
 }
 
 /// An image that is present in containerd's image store.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Image {
     pub id: String,
     /// The size in bytes of the content that was pulled for the image.
@@ -179,6 +179,8 @@ pub(super) struct Image {
     pub stop_signal: Option<String>,
     /// The paths that the image declares with `VOLUME`.
     pub volumes: Vec<String>,
+    /// The image's `ENTRYPOINT`.
+    pub entrypoint: Vec<String>,
     /// The image's `CMD`.
     pub command: Vec<String>,
     /// The digests of the uncompressed layers.
@@ -219,6 +221,7 @@ impl RootFs {
 struct ImageConfig {
     stop_signal: String,
     volumes: Option<BTreeMap<String, IgnoredAny>>,
+    entrypoint: Option<Vec<String>>,
     cmd: Option<Vec<String>>,
 }
 
@@ -230,9 +233,10 @@ pub(super) fn image(response: cri::ImageStatusResponse) -> Option<Image> {
     let cri::Image { id, size, .. } = response.image?;
     let created_ms = rfc3339::unix_ns(&info.image_spec.created).unwrap_or(0) / 1_000_000;
     let volumes = info.image_spec.config.volumes.unwrap_or_default().into_keys().collect();
+    let entrypoint = info.image_spec.config.entrypoint.unwrap_or_default();
     let command = info.image_spec.config.cmd.unwrap_or_default();
     let diff_ids = info.image_spec.rootfs.diff_ids();
-    Some(Image { id, size, created_ms, stop_signal, volumes, command, diff_ids })
+    Some(Image { id, size, created_ms, stop_signal, volumes, entrypoint, command, diff_ids })
 }
 
 /// containerd's configuration, from the verbose part of the CRI status. Fields that containerd does

@@ -13,7 +13,7 @@ use super::config::{self, CreateInputs};
 use super::grpc::{Code, Status};
 use super::state_dirs::StateDirs;
 use super::wire::{Id, cri};
-use super::{Containerd, convert, ports, remove, runtime_spec};
+use super::{Containerd, convert, init, ports, remove, runtime_spec};
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::protocol::NewContainer;
 use crate::domain::runtime::EngineErrorKind::{
@@ -34,8 +34,9 @@ impl Containerd {
     /// only if the image is on the device.
     pub(crate) fn check_creatable(&self, spec: &Spec) -> EngineResult<()> {
         paths::check(spec)?;
-        let Some(image) = self.client.image_status(&spec.image)? else { return Ok(()) };
         let rpc = Rpc::write("create container", &spec.image, RUN_SANDBOX);
+        init_program(&rpc, spec)?;
+        let Some(image) = self.client.image_status(&spec.image)? else { return Ok(()) };
         let problem = unsupported_setting(spec, &image, &self.client.settings()?);
         problem.map_or(Ok(()), |message| Err(rpc.error(InvalidSpec, message)))
     }
@@ -68,6 +69,7 @@ impl Containerd {
         if let Some(message) = unsupported_setting(spec, &image, &settings) {
             return Err(rpc.error(InvalidSpec, message));
         }
+        let init_program = init_program(&rpc, spec)?;
         let ports = if new.networks.is_empty() { &[] } else { &spec.ports[..] };
         let ports = ports::assign_host_ports(&self.client, &rpc, ports)?;
         let inputs =
@@ -76,6 +78,9 @@ impl Containerd {
                 rpc.error(Transient, message)
             })?;
         let (sandbox, mut container) = config::build_configs(new, inputs);
+        if let Some(program) = init_program {
+            init::wrap(&mut container, &image, program);
+        }
         container.mounts.extend(anonymous_volumes);
         match_declared_paths(&mut container.mounts, &image.volumes);
         let runtime_handler = spec.runtime.clone().unwrap_or_default();
@@ -151,6 +156,12 @@ impl Containerd {
         let response = self.client.call::<()>(&rpc, &Id { id: id.to_string() })?;
         response.or_else(|status| handle_start_error(&self.client, &rpc, status))
     }
+}
+
+/// Returns the host path of the init program if `spec` needs one.
+fn init_program(rpc: &Rpc, spec: &Spec) -> EngineResult<Option<String>> {
+    let program = spec.security_context.init.then(init::find_program);
+    program.transpose().map_err(|message| rpc.error(InvalidSpec, message))
 }
 
 /// Returns an error message if containerd would silently ignore a setting of `spec`.

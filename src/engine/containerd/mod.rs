@@ -17,6 +17,7 @@ mod events;
 mod exec;
 mod grpc;
 mod hosts_file;
+mod init;
 mod inventory;
 mod layers;
 mod load;

@@ -445,7 +445,6 @@ fn unsupported_field_error_names_the_engine() {
     assert_eq!(
         messages(EngineKind::Containerd),
         [
-            "f.yaml:7: spec.init: is not supported on containerd; remove it",
             "f.yaml:8: spec.groupAdd: a group name is not supported on containerd",
             "f.yaml:11: spec.log.driver: a Docker-only log driver is not supported on containerd",
         ]
@@ -507,7 +506,6 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     ("spec.dnsSearch", "a list without dns", "dnsSearch: [example.com]"),
     ("spec.dnsOptions", "a list without dns", "dnsOptions: [rotate]"),
     ("spec.securityOpt", "an SELinux label", "securityOpt: [label=disable]"),
-    ("spec.init", "", "init: true"),
     ("spec.healthCheck", "", "healthCheck: {test: [CMD, probe]}"),
     ("spec.healthCheck", "a check without test", "healthCheck: {interval: 5s}"),
     ("spec.log.driver", "json-file", "log: {driver: json-file}"),

@@ -67,7 +67,7 @@ fn standard_input_cannot_be_both_the_compose_file_and_the_env_file() {
 
 #[test]
 fn errors_of_the_agent_and_of_validate_show_the_compose_line() {
-    let stdin = "name: shop\nservices:\n  web:\n    image: a\n    init: true\n";
+    let stdin = "name: shop\nservices:\n  web:\n    image: a\n    domainname: a\n";
     let server = serve(FakeBackend::new());
     let terminal = Terminal { stdin, ..Terminal::of(&server) };
     terminal.run("deploy -f -");

@@ -196,11 +196,13 @@ pub fn sets_shm_size(engine: &EngineUnderTest) {
 }
 
 pub fn runs_init_as_pid_1(engine: &EngineUnderTest) {
-    let line = "cat /proc/1/comm";
-    let init =
-        output_of(engine, &shell_with_security("init", line, |isolation| isolation.init = true));
-    let without_init = output_of(engine, &shell("noinit", line));
-    assert_ne!(init, without_init);
+    // The shell waits until an orphan has been reaped, and then for the signal it sends to PID 1.
+    let line = "test $$ != 1 || exit 1; orphan=$(sleep 0.1 >/dev/null & echo $!); \
+                while test -e /proc/$orphan; do sleep 0.1; done; \
+                trap 'exit 7' TERM; kill 1; while :; do sleep 0.1; done";
+    let new = shell_with_security("init", line, |isolation| isolation.init = true);
+    let details = run_to_exit(engine, &with_spec(new, |spec| spec.user = Some("app".into())));
+    assert_eq!(details.exit_code, 7, "{}", read_log(engine, &details.id, None));
 }
 
 pub fn mounts_tmpfs_with_options(engine: &EngineUnderTest) {
