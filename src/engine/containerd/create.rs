@@ -91,6 +91,10 @@ impl Containerd {
                 self.dirs.remove_log(new.name.as_str());
             }
         })?;
+        // Most images work without this, and the next create tries again.
+        if let Err(error) = self.set_volume_owners(&id, new) {
+            log::warn!("{error}");
+        }
         if let Some(uid) = new.labels.get(label::UID) {
             self.owners.insert(&id, &Uid::new(uid.as_str()));
         }

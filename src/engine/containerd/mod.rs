@@ -35,6 +35,7 @@ mod runtime_spec;
 mod security;
 mod state_dirs;
 mod user;
+mod volume_owner;
 mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};

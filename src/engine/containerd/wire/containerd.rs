@@ -425,6 +425,24 @@ pub struct PrepareSnapshotResponse {
     pub mounts: Vec<Vec<u8>>,
 }
 
+/// The mounts that make up a snapshot's file system.
+#[derive(Clone, PartialEq, Message)]
+pub struct SnapshotMountsResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub mounts: Vec<SnapshotMount>,
+}
+
+/// The arguments of the `mount` call for a snapshot (`containerd.types.Mount`).
+#[derive(Clone, PartialEq, Message)]
+pub struct SnapshotMount {
+    #[prost(string, tag = "1")]
+    pub kind: String,
+    #[prost(string, tag = "2")]
+    pub source: String,
+    #[prost(string, repeated, tag = "4")]
+    pub options: Vec<String>,
+}
+
 /// The request to turn the writable snapshot `key` into the read-only snapshot `name`.
 #[derive(Clone, PartialEq, Message)]
 pub struct CommitSnapshotRequest {

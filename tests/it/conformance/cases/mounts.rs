@@ -84,6 +84,16 @@ pub fn applies_mount_options(engine: &EngineUnderTest) {
     engine.remove(id.as_str()).unwrap();
 }
 
+pub fn new_volume_gets_the_mode_of_the_image_directory(engine: &EngineUnderTest) {
+    let new = with_spec(shell("volume-mode", "touch /tmp/file"), |spec| {
+        spec.user = Some("app".into());
+        spec.mounts = vec![volume("mode", "/tmp", MountOptions::default())];
+    });
+    let details = run_to_exit(engine, &new);
+    assert_eq!(details.exit_code, 0, "{}", read_log(engine, &details.id, None));
+    engine.remove(details.id.as_str()).unwrap();
+}
+
 pub fn mounts_volumes_by_their_engine_name(engine: &EngineUnderTest) {
     const NAME: &str = "Shop_db.data";
     let output_with = |name: &str, line: &str, source: &str, naming| {
