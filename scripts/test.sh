@@ -243,7 +243,7 @@ set_up() {
         docker | podman | containerd)
             need_engines "${ENGINES[@]}"
             need_commands strace=strace
-            need_packages postgresql
+            need_packages postgresql nginx
             ;;
         soak | minimal) need_engines docker ;;
         cluster | cluster-e2e | cluster-full | links)

@@ -2,6 +2,7 @@
 //! Docker, because an exited containerd container cannot be started again and containers survive a
 //! restart of containerd.
 
+mod compose;
 mod engine_down;
 mod images_and_volumes;
 mod names;
