@@ -306,7 +306,11 @@ impl Harness {
             .collect();
         let start = InitialState {
             timing: Timing::DEFAULT,
-            capacity: Capacity { cpus: (0..4).collect(), memory_bytes: 1 << 30 },
+            capacity: Capacity {
+                cpus: (0..4).collect(),
+                memory_bytes: 1 << 30,
+                ..Capacity::default()
+            },
             node: "bench".to_owned(),
             engine: Some(EngineKind::Docker),
             engine_recovery: None,
@@ -497,6 +501,7 @@ fn record(n: usize) -> Result<WorkloadRecord> {
         repo_digest: None,
         adopted_from: None,
         resources: AppliedResources::default(),
+        gpus: Box::default(),
     };
     let uid = Uid::new(format!("00000000-0000-4000-8000-{n:012x}"));
     Ok(WorkloadRecord {
@@ -532,6 +537,7 @@ fn container_summary(record: &WorkloadRecord) -> ContainerSummary {
         store: StoreId::new(STORE),
         node: "bench".to_owned(),
         network_owner: None,
+        gpus: Box::default(),
     };
     let id = current.id.clone().expect("every container here has an id");
     ContainerSummary {
@@ -560,6 +566,7 @@ fn deep_copy(listed: &ContainerSummary) -> ContainerSummary {
         store: StoreId::new(tags.store.as_str()),
         node: tags.node.clone(),
         network_owner: None,
+        gpus: Box::default(),
         ..*tags
     };
     let (id, phase) = (ContainerId::new(id.as_str()), listed.state.clone());

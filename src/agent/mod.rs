@@ -30,6 +30,7 @@ pub use shutdown::signals::ExitReason;
 mod alerts;
 mod attach;
 #[cfg_attr(not(feature = "cluster"), path = "cluster/disabled.rs")]
+mod capacity;
 mod cluster;
 mod config_files;
 mod context;

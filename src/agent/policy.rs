@@ -122,9 +122,9 @@ impl Policy {
             return Some(NO_MANIFEST.to_owned());
         }
         let older = status.rollout.rollback_manifests.iter().filter(|_| status.rollout.is_outdated);
-        older
-            .chain([&status.manifest])
-            .find_map(|it| violation(self.check(it, status.source, used)))
+        older.chain([&status.manifest]).find_map(|it| {
+            violation(self.check(&it.with_gpus(&status.container.gpus), status.source, used))
+        })
     }
 
     fn check(

@@ -39,7 +39,7 @@ use super::status_cache::StatusCache;
 use super::workers::inline_configs::InlineConfigs;
 use super::workers::store_writer::StoreRead;
 use super::workers::{operation, prober, puller, store_writer};
-use super::{AgentContext, AgentError, alerts, now};
+use super::{AgentContext, AgentError, alerts, capacity, now};
 use crate::catalog::Catalog;
 use crate::config::{Config, ConfigLoader};
 use crate::domain::engine::migration::MigrationDecision;
@@ -48,12 +48,12 @@ use crate::domain::engine::pid_check;
 use crate::domain::ids::{BootId, EngineKind, Source, StoreId};
 use crate::domain::protocol::{DrainOutcome, Effect};
 use crate::domain::reconciler::{InitialState, Reconciler};
-use crate::domain::resources::{Capacity, cpuset};
+use crate::domain::resources::Capacity;
 use crate::domain::runtime::ImageGcThresholds;
 use crate::domain::timing::Timing;
 use crate::os::liveness::LivenessSocket;
 use crate::os::lock_file::LockFile;
-use crate::os::{self, boot, cgroup, clock, random};
+use crate::os::{boot, cgroup, clock, random};
 use crate::store::{self, OpenedStore, RemovalReserve};
 use crate::util::feature::Feature;
 use crate::{api, limits, manifest};
@@ -116,8 +116,9 @@ pub fn start(
     let detector = EngineDetector::new(config, &opened, plan.active);
     let migration =
         plan.switch.map(|switch| PendingMigration::new(config, &opened, switch, timing));
+    let (capacity, cluster) = (capacity::detect(config), roles.joined_cluster());
     let (reconciler, effects) =
-        create_reconciler(config, timing, plan.active, roles.joined_cluster(), &mut opened)?;
+        create_reconciler(config, timing, capacity.clone(), plan.active, cluster, &mut opened)?;
     // Fill the status cache before the API serves any request. Clients then see the stored
     // workloads, and how far the agent is in replaying unfinished container operations.
     let effects =
@@ -151,15 +152,9 @@ pub fn start(
     let engine_switch = migration.map_or(Ok(never()), |migration| migration.start(&context))?;
 
     let setup = roles.setup(config, with_file_check(load_config), &context);
-    let backend = create_backend(
-        config,
-        context,
-        setup,
-        opened.token,
-        tokens,
-        usage_samples,
-        &server_options,
-    );
+    let identity = api_identity(config, &context, opened.token, capacity);
+    let backend =
+        create_backend(config, context, setup, identity, tokens, usage_samples, &server_options);
     backend.controller.start();
     let services = start_services(config, backend, roles, server_options)?;
     Ok(Agent { threads, services, manifests, drained, engine_switch, _liveness })
@@ -196,11 +191,12 @@ pub fn start_coordinator_only(
     let (context, ..) =
         create_context(config, EngineHandle::default(), status_cache, StoreId::new(""))?;
     let setup = roles.setup(config, with_file_check(load_config), &context);
+    let identity = api_identity(config, &context, String::new(), capacity::detect(config));
     let backend = create_backend(
         config,
         context,
         setup,
-        String::new(),
+        identity,
         tokens,
         Default::default(),
         &server_options,
@@ -259,24 +255,32 @@ fn create_context(
     Ok((context, messages, reads))
 }
 
-fn create_backend(
+fn api_identity(
     config: &Config,
-    context: AgentContext,
-    setup: Arc<Setup>,
+    context: &AgentContext,
     process_token: String,
-    tokens: Tokens,
-    usage_samples: usage::UsageSamples,
-    server_options: &api::ServerOptions,
-) -> Arc<AgentBackend> {
-    let identity = api::backend::Identity {
+    capacity: Capacity,
+) -> api::backend::Identity {
+    api::backend::Identity {
         node: config.node.value.clone(),
         store_id: context.store.to_string(),
         version: env!("CARGO_PKG_VERSION"),
         token: process_token,
         // The agent already read the boot ID during startup, and would have exited on failure.
         boot_id: boot::boot_id().unwrap_or_default(),
-        capacity: capacity(config),
-    };
+        capacity,
+    }
+}
+
+fn create_backend(
+    config: &Config,
+    context: AgentContext,
+    setup: Arc<Setup>,
+    identity: api::backend::Identity,
+    tokens: Tokens,
+    usage_samples: usage::UsageSamples,
+    server_options: &api::ServerOptions,
+) -> Arc<AgentBackend> {
     let streams = server_options.remote_streams.clone();
     Arc::new(AgentBackend {
         controller: ControllerLink::new(config, context.clone(), usage_samples.clone(), streams),
@@ -365,6 +369,7 @@ fn announce_store_in_use(store: &StoreId) -> Option<LivenessSocket> {
 fn create_reconciler(
     config: &Config,
     timing: Timing,
+    capacity: Capacity,
     active_engine: Option<EngineKind>,
     cluster_identifier: Option<String>,
     opened: &mut OpenedStore,
@@ -400,19 +405,8 @@ fn create_reconciler(
             low_percent: config.image_gc_low_percent.value,
         },
         migration: opened.migration.clone(),
-        capacity: capacity(config),
+        capacity,
         timing,
     };
     Ok(Reconciler::new(initial_state, now()))
-}
-
-/// Returns the resources available to workloads: all online CPUs, and the configured amount of
-/// memory or else 80% of the device's memory.
-fn capacity(config: &Config) -> Capacity {
-    let cpus = os::capacity::cpus_online().map(|online| cpuset::parse(&online));
-    let memory = os::capacity::memory_bytes().map(|bytes| bytes / 100 * limits::MEMORY_PERCENT);
-    Capacity {
-        cpus: cpus.filter(|cpus| !cpus.is_empty()).unwrap_or_else(|| vec![0]),
-        memory_bytes: config.memory.value.or(memory).unwrap_or(u64::MAX),
-    }
 }

@@ -15,6 +15,8 @@ pub(super) const ROOT: Schema = Schema {
         "api",
         "workers",
         "memory",
+        "gpus",
+        "storage",
         "log",
         "shutdown",
         "images",
@@ -118,7 +120,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 60] = [
+pub(super) const KEYS: [&Key; 62] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -142,6 +144,8 @@ pub(super) const KEYS: [&Key; 60] = [
     &key("log.maxSize", "BARGEE_LOG_MAX_SIZE", "--log-max-size"),
     &key("log.reconcileEvery", "BARGEE_LOG_RECONCILE_EVERY", "--log-reconcile-every"),
     &key("memory", "BARGEE_MEMORY", ""),
+    &key("gpus", "BARGEE_GPUS", ""),
+    &key("storage", "BARGEE_STORAGE", ""),
     &key("shutdown.policy", "BARGEE_SHUTDOWN_POLICY", ""),
     &key("shutdown.perContainer", "BARGEE_SHUTDOWN_PER_CONTAINER", ""),
     &key("images.download", "BARGEE_IMAGES_DOWNLOAD", ""),

@@ -151,6 +151,12 @@ pub struct Config {
     /// The total memory in bytes that workloads may reserve, or `None` for 80% of the device's
     /// memory.
     pub memory: Setting<Option<u64>>,
+    /// The CDI names of the GPUs that workloads may reserve, or `None` for those in the device's
+    /// CDI specifications.
+    pub gpus: Setting<Option<Vec<String>>>,
+    /// The total storage in bytes that workloads may reserve, or `None` for 80% of the data
+    /// directory's file system.
+    pub storage: Setting<Option<u64>>,
     /// Whether workloads are stopped when the agent shuts down.
     pub shutdown_policy: Setting<ShutdownPolicy>,
     /// The grace period for each container when workloads are stopped at shutdown, or `None` to use
@@ -297,7 +303,9 @@ impl Config {
             self.log_file.entry("log.file", |file| file.as_ref().map_or(STDERR.to_owned(), path)),
             self.log_max_bytes.entry("log.maxSize", |bytes| format_size(*bytes)),
             self.reconcile_every.entry("log.reconcileEvery", u64::to_string),
-            self.memory.entry("memory", |bytes| values::format_memory(*bytes)),
+            self.memory.entry("memory", |bytes| values::format_budget(*bytes)),
+            self.gpus.entry("gpus", |names| values::format_gpus(names.as_deref())),
+            self.storage.entry("storage", |bytes| values::format_budget(*bytes)),
             self.shutdown_policy.entry("shutdown.policy", |policy| policy.as_str().to_owned()),
             self.shutdown_per_container
                 .entry("shutdown.perContainer", |grace| values::format_per_container(*grace)),
@@ -433,6 +441,7 @@ impl ConfigBuilder {
                 cluster::ROLES_KEY if value.is_list() => cluster::roles_text(&value),
                 images::HELPERS_KEY if value.is_mapping() => images::helpers_text(&value),
                 trust::KEY if value.is_mapping() => trust::text(&value),
+                "gpus" if value.is_list() => policy::list_text(&value),
                 name if name.starts_with(policy::LIST_KEY_PREFIX) && value.is_list() => {
                     policy::list_text(&value)
                 }
@@ -493,7 +502,9 @@ impl ConfigBuilder {
             log_file: self.resolve("log.file", None, values::log_file),
             log_max_bytes: self.resolve("log.maxSize", AGENT_LOG_BYTES, values::log_max_size),
             reconcile_every: self.resolve("log.reconcileEvery", 0, values::reconcile_every),
-            memory: self.resolve("memory", None, values::memory),
+            memory: self.resolve("memory", None, values::budget),
+            gpus: self.resolve("gpus", None, values::gpus),
+            storage: self.resolve("storage", None, values::budget),
             shutdown_policy: self.resolve("shutdown.policy", policy, values::shutdown_policy),
             shutdown_per_container: self.resolve(
                 "shutdown.perContainer",

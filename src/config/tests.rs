@@ -67,6 +67,8 @@ fn empty_config_uses_defaults() {
             "log.maxSize=1Mi",
             "log.reconcileEvery=0",
             "memory=80%",
+            "gpus=auto",
+            "storage=80%",
             "shutdown.policy=leave-running",
             "shutdown.perContainer=stop.grace",
             "images.download=auto",
@@ -117,7 +119,7 @@ fn every_key_is_read_from_the_file() {
                 hosts: 'a.b,c.d', public: health, tokenFile: /t, readTokenFile: /r, \
                 certFile: /c, keyFile: /k, clusterTls: false}\n\
                 workers: 8\n\
-                memory: 512Mi\nlog:\n  level: debug\n\
+                memory: 512Mi\ngpus: [a/gpu=0, a/gpu=1]\nstorage: 2Gi\nlog:\n  level: debug\n\
                 \x20 file: /l\n  maxSize: 64Ki\n  reconcileEvery: 100\n\
                 shutdown:\n  policy: drain\n  perContainer: 20s\n\
                 imageGc:\n  highThresholdPercent: 70\n  lowThresholdPercent: 60\n\
@@ -163,6 +165,8 @@ fn every_key_is_read_from_the_file() {
             "log.maxSize=65536",
             "log.reconcileEvery=100",
             "memory=512Mi",
+            "gpus=a/gpu=0, a/gpu=1",
+            "storage=2Gi",
             "shutdown.policy=drain",
             "shutdown.perContainer=20s",
             "images.download=agent",
@@ -296,7 +300,8 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "log.level" => "warn",
         "log.maxSize" => "32Ki",
         "log.reconcileEvery" => "1",
-        "memory" => "1Gi",
+        "memory" | "storage" => "1Gi",
+        "gpus" => "a/gpu=0",
         "images.download" | "images.deltas" => "auto",
         "images.maxDownloadRate" | "images.maxDeltaWriteRatio" => "5000",
         "images.credentialHelpers" => "a.b=x",
@@ -369,7 +374,8 @@ fn file_errors_include_line_number() {
     assert_rejected(
         "nod: x\n",
         &["c.yaml:1: nod: is unknown; did you mean node? Allowed keys: node, engine, \
-             engineUrl, engineRecovery, dataDir, manifestsDir, api, workers, memory, log, \
+             engineUrl, engineRecovery, dataDir, manifestsDir, api, workers, memory, gpus, \
+             storage, log, \
              shutdown, images, imageGc, statsd, sentryDsn, alerts, debug, controller, cluster, \
              policy"],
     );

@@ -128,18 +128,36 @@ pub fn reconcile_every(text: &str) -> Result<u64, String> {
     number_in(0..=RECONCILE_EVERY_MAX, text)
 }
 
-/// The `memory` value that selects the default share of the device's memory.
-const DEFAULT_MEMORY_SHARE: &str = "80%";
+/// The value of `memory` and `storage` that selects the default share of what the device has.
+const DEFAULT_SHARE: &str = "80%";
 
-/// Parses the `memory` setting into bytes. Returns `None` for the default share of the device's
-/// memory.
-pub fn memory(text: &str) -> Result<Option<u64>, String> {
-    if text == DEFAULT_MEMORY_SHARE { Ok(None) } else { size(text).map(Some) }
+/// Parses the `memory` or `storage` setting into bytes. Returns `None` for the default share.
+pub fn budget(text: &str) -> Result<Option<u64>, String> {
+    if text == DEFAULT_SHARE { Ok(None) } else { size(text).map(Some) }
 }
 
-/// Formats the `memory` setting. The inverse of [`memory`].
-pub fn format_memory(value: Option<u64>) -> String {
-    value.map_or_else(|| DEFAULT_MEMORY_SHARE.to_owned(), format_size)
+/// Formats the `memory` or `storage` setting. The inverse of [`budget`].
+pub fn format_budget(value: Option<u64>) -> String {
+    value.map_or_else(|| DEFAULT_SHARE.to_owned(), format_size)
+}
+
+/// The `gpus` value that selects the GPUs in the device's CDI specifications.
+const DETECT_GPUS: &str = "auto";
+
+/// Parses the `gpus` setting into CDI names. Returns `None` if the agent detects them.
+pub fn gpus(text: &str) -> Result<Option<Vec<String>>, String> {
+    let name = |name: &str| match name.split_once('=').is_some_and(|(kind, _)| kind.contains('/')) {
+        true => Ok(name.to_owned()),
+        false => {
+            Err(must_be("auto, none, or a list of CDI devices such as nvidia.com/gpu=0", name))
+        }
+    };
+    (text != DETECT_GPUS).then(|| list(text, name)).transpose()
+}
+
+/// Formats the `gpus` setting. The inverse of [`gpus`].
+pub fn format_gpus(names: Option<&[String]>) -> String {
+    names.map_or_else(|| DETECT_GPUS.to_owned(), or_none)
 }
 
 /// Parses the `shutdown.policy` setting, which decides whether workloads are stopped when the agent

@@ -62,8 +62,8 @@ pub const DEPLOY_OUTPUT_MS: u64 = 2 * FAILED_OUTPUT_MS;
 /// first health check, plus the 30 s for which the agent watches an updated container before
 /// declaring success.
 pub const DEPLOY_WAIT_MS: u64 = 120_000;
-/// Default percentage of the device's memory that all workloads together may reserve.
-pub const MEMORY_PERCENT: u64 = 80;
+/// Default percentage of the device's memory and storage that all workloads together may reserve.
+pub const RESERVABLE_PERCENT: u64 = 80;
 /// Interval at which `bargee set` checks whether the container has its new limits.
 pub const SET_POLL_MS: u64 = 50;
 /// Initial interval at which the CLI polls a task, which is an asynchronous API operation. The

@@ -148,6 +148,8 @@ pub const RESOURCES: Schema = Schema {
         "cpuset",
         "cpuBind",
         "pids",
+        "gpus",
+        "storage",
     ],
 };
 

@@ -101,7 +101,11 @@ impl World {
         let durable = &self.store.durable;
         let start = InitialState {
             timing: Timing::DEFAULT,
-            capacity: Capacity { cpus: (0..64).collect(), memory_bytes: 1 << 40 },
+            capacity: Capacity {
+                cpus: (0..64).collect(),
+                memory_bytes: 1 << 40,
+                ..Capacity::default()
+            },
             node: NODE.to_owned(),
             engine: Some(EngineKind::Docker),
             engine_recovery: Some(crate::engine_recovery::RATE_LIMIT),

@@ -4,23 +4,24 @@ use std::sync::Arc;
 
 use crate::api::wire::{NodeUsage, NodeWorkload};
 use crate::domain::record::Desired;
-use crate::domain::spec::Resources;
+use crate::domain::spec::{Reservations, Resources, Spec};
 use crate::domain::status::WorkloadStatus;
 
 /// Sums the limits and reservations in the specs of all workloads that are not being removed.
 pub fn total_usage(workloads: &[Arc<WorkloadStatus>]) -> NodeUsage {
-    let sum = |field: fn(&Resources) -> Option<u64>| {
+    let sum = |field: fn(&Spec) -> Option<u64>| {
         let active = workloads.iter().filter(|status| status.desired != Desired::Deleted);
-        active
-            .filter_map(|status| field(&status.manifest.spec.resources))
-            .fold(0, u64::saturating_add)
+        active.filter_map(|status| field(&status.manifest.spec)).fold(0, u64::saturating_add)
     };
-    let bound = |one: &Resources| one.cpus_milli.filter(|_| one.cpu_bind).map(u64::from);
+    let bound =
+        |spec: &Spec| spec.resources.cpus_milli.filter(|_| spec.resources.cpu_bind).map(u64::from);
     NodeUsage {
-        memory_reservation: sum(|one| one.memory_reservation_bytes),
-        memory: sum(|one| one.memory_bytes),
-        cpus: sum(|one| one.cpus_milli.map(u64::from)) as f64 / 1_000.0,
+        memory_reservation: sum(|spec| spec.resources.memory_reservation_bytes),
+        memory: sum(|spec| spec.resources.memory_bytes),
+        cpus: sum(|spec| spec.resources.cpus_milli.map(u64::from)) as f64 / 1_000.0,
         bound_cpus: sum(bound) as f64 / 1_000.0,
+        gpus: sum(|spec| Some(spec.reservations.gpus.into())),
+        storage: sum(|spec| Some(spec.reservations.storage_bytes)),
     }
 }
 
@@ -30,12 +31,18 @@ pub fn workload_resources(status: &WorkloadStatus) -> Option<NodeWorkload> {
     // engine may have rejected.
     let limits @ Resources { cpus_milli, memory_bytes, memory_reservation_bytes, .. } =
         &status.container.limits;
-    (*limits != Resources::default()).then(|| NodeWorkload {
+    let (reservations, gpus) = (status.manifest.spec.reservations, &status.container.gpus);
+    let has_any = *limits != Resources::default()
+        || reservations != Reservations::default()
+        || !gpus.is_empty();
+    has_any.then(|| NodeWorkload {
         name: status.manifest.key.to_string(),
         memory_reservation: *memory_reservation_bytes,
         memory: *memory_bytes,
         cpus: cpus_milli.map(|milli| f64::from(milli) / 1_000.0),
         cpuset: limits.cpuset.clone(),
         bound: status.manifest.spec.resources.cpu_bind,
+        gpus: gpus.to_vec(),
+        storage: Some(reservations.storage_bytes).filter(|bytes| *bytes > 0),
     })
 }

@@ -107,6 +107,7 @@ fn blocker_reason(blocker: &Blocker) -> Option<Reason> {
         Blocker::Snapshot(SnapshotWait::RestoreFailed(_)) => Reason::SnapshotRestoreFailed,
         Blocker::Snapshot(SnapshotWait::Discarding) => return None,
         Blocker::HostPort(_) => Reason::WaitingForHostPort,
+        Blocker::Gpu(_) => Reason::WaitingForGpu,
         Blocker::UpdateWindow(WindowWait::OtherWorkload(_)) => Reason::WaitingForOtherUpdate,
         Blocker::UpdateWindow(WindowWait::Release(_)) | Blocker::ReleaseRollback => {
             Reason::WaitingForRelease

@@ -55,6 +55,9 @@ pub(super) fn patched_file(
 
 pub(super) fn parse_patch(body: &[u8]) -> ApiResult<Map<String, Value>> {
     match serde_json::from_slice(body) {
+        Ok(Value::Object(fields)) if fields.contains_key("gpus") => Err(ApiError::invalid(
+            "gpus cannot change in place, because that needs a new container; deploy the manifest",
+        )),
         Ok(Value::Object(fields)) if !fields.is_empty() => Ok(fields),
         _ => Err(ApiError::invalid(
             "the body must be an object with fields of spec.resources, such as \

@@ -1,4 +1,4 @@
-//! Reports the device's CPU and memory capacity and how workloads use it. Also detects containers
+//! Reports the device's capacity and how workloads use it. Also detects containers
 //! whose actual limits have drifted, and damaged rows in the store.
 
 use std::path::Path;
@@ -21,7 +21,7 @@ use crate::os::cgroup::limited::{CgroupLimits, MIN_RESERVATION_BYTES, read_limit
 /// The largest page size to which a kernel may round memory limits, in bytes.
 const MAX_PAGE_BYTES: u64 = 65_536;
 
-/// Reports the node's CPU and memory, the containers whose actual limits differ from their spec,
+/// Reports the node's capacity, the containers whose actual limits differ from their spec,
 /// and damaged workload rows in the store.
 pub fn show_resources(backend: &dyn Backend, role: Role) -> ApiResult<Reply> {
     Ok(Reply::ok(&inspect(backend, role)?.0))
@@ -59,6 +59,8 @@ fn inspect(backend: &dyn Backend, role: Role) -> ApiResult<(NodeResources, Vec<U
     let report = NodeResources {
         cpus: capacity.cpus.len(),
         memory: capacity.memory_bytes,
+        gpus: capacity.gpus.clone(),
+        storage: capacity.storage_bytes,
         used: total_usage(&workloads),
         workloads: workloads.iter().filter_map(|workload| workload_resources(workload)).collect(),
         differences,

@@ -82,6 +82,20 @@ pub(super) fn coordinator_metrics(coordinator: &Coordinator) -> Vec<Family> {
         per_node("cluster_node_cpu_allocated_cores", "CPUs bound to cluster workloads.", |node| {
             node.resources.allocated_cpus
         }),
+        per_node("cluster_node_gpu_capacity", "Reservable GPUs.", |node| {
+            node.resources.gpus as f64
+        }),
+        per_node("cluster_node_gpu_allocated", "GPUs that cluster workloads reserve.", |node| {
+            node.resources.allocated_gpus as f64
+        }),
+        per_node("cluster_node_storage_capacity_bytes", "Reservable storage.", |node| {
+            node.resources.storage as f64
+        }),
+        per_node(
+            "cluster_node_storage_allocated_bytes",
+            "Storage that cluster workloads reserve.",
+            |node| node.resources.allocated_storage as f64,
+        ),
     ];
     families.extend(rollout_metrics(coordinator));
     families

@@ -251,7 +251,7 @@ pub struct ClusterNode {
     pub conditions: Vec<ClusterCondition>,
 }
 
-/// The CPU and memory capacity of a node or pool, and how much of it is reserved.
+/// The capacity of a node or pool, and how much of it is reserved.
 #[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Debug, Default)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
@@ -268,6 +268,18 @@ pub struct ClusterResources {
     pub other_cpus: f64,
     /// Memory that non-cluster workloads reserve, in bytes.
     pub other_memory: u64,
+    /// Number of GPUs that workloads may reserve.
+    pub gpus: u64,
+    /// Number of GPUs that cluster workloads reserve.
+    pub allocated_gpus: u64,
+    /// Number of GPUs that non-cluster workloads reserve.
+    pub other_gpus: u64,
+    /// Total storage that workloads may reserve, in bytes.
+    pub storage: u64,
+    /// Storage that cluster workloads reserve, in bytes.
+    pub allocated_storage: u64,
+    /// Storage that non-cluster workloads reserve, in bytes.
+    pub other_storage: u64,
 }
 
 /// A change to a node's settings. A field that is omitted keeps its value.
@@ -378,7 +390,7 @@ pub struct Pool {
 pub struct ResourceCheck {
     /// The node's name.
     pub node: String,
-    /// The node's CPU and memory capacity, and how much of it is reserved.
+    /// The node's capacity, and how much of it is reserved.
     pub resources: ClusterResources,
     /// One message for each difference between the node's allocation, assignments and reports.
     pub differences: Vec<String>,

@@ -1,8 +1,8 @@
-//! JSON types for the device's CPU and memory resources.
+//! JSON types for the device's resources.
 
 use serde::{Deserialize, Serialize};
 
-/// The device's CPU and memory capacity, and how workloads use it.
+/// The device's capacity, and how workloads use it.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -11,6 +11,12 @@ pub struct NodeResources {
     pub cpus: usize,
     /// Total memory that workloads may reserve, in bytes.
     pub memory: u64,
+    /// The CDI names of the GPUs that workloads may reserve.
+    #[serde(default)]
+    pub gpus: Vec<String>,
+    /// Total storage that workloads may reserve, in bytes.
+    #[serde(default)]
+    pub storage: u64,
     /// Totals of the limits and reservations in the workloads' specs.
     pub used: NodeUsage,
     /// The workloads that have limits or reservations.
@@ -36,6 +42,12 @@ pub struct NodeUsage {
     pub cpus: f64,
     /// Number of CPUs that workloads with `cpuBind` use exclusively.
     pub bound_cpus: f64,
+    /// Number of GPUs that workloads reserve.
+    #[serde(default)]
+    pub gpus: u64,
+    /// Sum of the storage reservations, in bytes.
+    #[serde(default)]
+    pub storage: u64,
 }
 
 /// The limits and reservations of one workload.
@@ -59,4 +71,10 @@ pub struct NodeWorkload {
     pub cpuset: Option<String>,
     /// Whether the workload has exclusive use of its CPUs (`cpuBind`).
     pub bound: bool,
+    /// The CDI names of the GPUs that are assigned to the workload's container.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub gpus: Vec<String>,
+    /// The workload's storage reservation, in bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<u64>,
 }

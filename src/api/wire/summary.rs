@@ -145,6 +145,7 @@ impl Workload {
             | Reason::WaitingForDependents
             | Reason::WaitingForRemoval
             | Reason::WaitingForHostPort
+            | Reason::WaitingForGpu
             | Reason::WaitingForOtherUpdate
             | Reason::WaitingForRelease
             | Reason::WaitingForCatalogItem
@@ -277,6 +278,7 @@ fn is_failure(reason: Reason) -> bool {
         | WaitingForDependents
         | WaitingForRemoval
         | WaitingForHostPort
+        | WaitingForGpu
         | WaitingForCatalogItem
         | WaitingForUpdateWindow
         | WaitingForOtherUpdate

@@ -15,7 +15,14 @@ pub(crate) fn print_checks(io: &mut Io, checks: &[ResourceCheck]) -> Result {
         };
         let cpus = [resources.cpus as f64, resources.allocated_cpus, resources.other_cpus];
         let memory = [resources.memory, resources.allocated_memory, resources.other_memory];
-        [row("cpus", cpus.map(|cpus| cpus.to_string())), row("memory", memory.map(bytes))]
+        let gpus = [resources.gpus, resources.allocated_gpus, resources.other_gpus];
+        let storage = [resources.storage, resources.allocated_storage, resources.other_storage];
+        [
+            row("cpus", cpus.map(|cpus| cpus.to_string())),
+            row("memory", memory.map(bytes)),
+            row("gpus", gpus.map(|gpus| gpus.to_string())),
+            row("storage", storage.map(bytes)),
+        ]
     });
     print_table(io, ["NODE", "RESOURCE", "CAPACITY", "CLUSTER", "OTHER"], rows.collect())?;
     for check in checks {

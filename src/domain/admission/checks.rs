@@ -85,7 +85,14 @@ pub(crate) fn find_problem(
     if let Some((key, message)) = snapshots::find_unprotected_takeover(cx, changes) {
         return Some(Problem { keys: vec![key], field: "spec.update.snapshot", message });
     }
-    let (key, message) = resources.find_cpu_shortage(cx, &changed_manifests(cx, changes))?;
+    let mut manifests = changed_manifests(cx, changes);
+    let (key, message) = resources.find_cpu_shortage(cx, &manifests).or_else(|| {
+        manifests.extend(changes.iter().filter_map(|change| match change {
+            PendingChange::Assign(uid, assignment, _) if assignment.pruned => Some((uid, None)),
+            _ => None,
+        }));
+        resources.gpus.find_shortage(cx, &manifests)
+    })?;
     Some(Problem { keys: vec![key.clone()], field: "spec.resources", message })
 }
 

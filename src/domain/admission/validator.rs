@@ -431,10 +431,13 @@ impl Validator<'_> {
         Ok((applied, all))
     }
 
-    /// Checks that the node has enough CPUs and memory for the desired state after `changes`.
+    /// Checks that the node has enough resources for the desired state after `changes`.
     fn check_capacity(&self, changes: &[PendingChange], overcommit: bool) -> Result<(), Rejection> {
-        let manifests = changed_manifests(self.cx, changes).into_iter();
-        self.resources.check_capacity(self.cx, manifests, overcommit)
+        let manifests = changed_manifests(self.cx, changes);
+        if let Some((key, text)) = self.resources.gpus.find_shortage(self.cx, &manifests) {
+            return Err(Rejection::Conflict(format!("{key}: {text}")));
+        }
+        self.resources.check_capacity(self.cx, manifests.into_iter(), overcommit)
     }
 }
 

@@ -215,6 +215,12 @@ pub struct Allocation {
     pub memory_bytes: u64,
     /// Exclusive CPUs (`cpuBind`), in thousandths of a CPU.
     pub bound_cpus_milli: u64,
+    /// The number of reserved GPUs.
+    #[serde(skip_serializing_if = "super::desired::is_default")]
+    pub gpus: u64,
+    /// Reserved storage in bytes.
+    #[serde(skip_serializing_if = "super::desired::is_default")]
+    pub storage_bytes: u64,
     /// The port mappings that have a fixed host port.
     pub ports: Vec<Port>,
 }
@@ -227,6 +233,8 @@ impl Allocation {
         Self {
             memory_bytes: resources.memory_reservation_bytes.unwrap_or(0),
             bound_cpus_milli: bound_cpus.map_or(0, u64::from),
+            gpus: manifest.spec.reservations.gpus.into(),
+            storage_bytes: manifest.spec.reservations.storage_bytes,
             ports: ports.filter(|port| port.host_port.is_some()).cloned().collect(),
         }
     }
@@ -242,6 +250,8 @@ impl Allocation {
     pub fn add(&mut self, other: &Self) {
         self.memory_bytes = self.memory_bytes.saturating_add(other.memory_bytes);
         self.bound_cpus_milli = self.bound_cpus_milli.saturating_add(other.bound_cpus_milli);
+        self.gpus = self.gpus.saturating_add(other.gpus);
+        self.storage_bytes = self.storage_bytes.saturating_add(other.storage_bytes);
         self.ports.extend(other.ports.iter().cloned());
     }
 }

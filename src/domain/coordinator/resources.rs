@@ -34,6 +34,10 @@ pub enum Difference {
     Memory { stored: u64, assigned: u64 },
     /// The stored allocation and the assignments differ in thousandths of bound CPUs.
     BoundCpus { stored: u64, assigned: u64 },
+    /// The stored allocation and the assignments differ in the number of GPUs.
+    Gpus { stored: u64, assigned: u64 },
+    /// The stored allocation and the assignments differ in reserved storage, in bytes.
+    Storage { stored: u64, assigned: u64 },
     /// The stored allocation and the assignments differ in host ports.
     Ports,
     /// The node has this workload without an assignment.
@@ -47,7 +51,7 @@ pub enum Difference {
 impl Difference {
     /// Returns true if recomputing the node's allocation from its assignments fixes the difference.
     pub fn is_fixable(&self) -> bool {
-        matches!(self, Self::Memory { .. } | Self::BoundCpus { .. } | Self::Ports)
+        !matches!(self, Self::Unassigned(_) | Self::Missing(_) | Self::Outdated { .. })
     }
 }
 
@@ -67,6 +71,16 @@ impl fmt::Display for Difference {
                      {assigned}"
                 )
             }
+            Self::Gpus { stored, assigned } => write!(
+                f,
+                "{stored} GPUs are recorded as allocated, but the assigned workloads reserve \
+                 {assigned}"
+            ),
+            Self::Storage { stored, assigned } => write!(
+                f,
+                "{stored} bytes of storage are recorded as allocated, but the assigned workloads \
+                 reserve {assigned}"
+            ),
             Self::Ports => f.write_str(
                 "the host ports recorded as allocated differ from those of the assigned workloads",
             ),
@@ -120,6 +134,13 @@ fn differences(node: &NodeView, stored: &Allocation, assigned: &Allocation) -> V
     if stored.bound_cpus_milli != assigned.bound_cpus_milli {
         let (stored, assigned) = (stored.bound_cpus_milli, assigned.bound_cpus_milli);
         found.push(Difference::BoundCpus { stored, assigned });
+    }
+    if stored.gpus != assigned.gpus {
+        found.push(Difference::Gpus { stored: stored.gpus, assigned: assigned.gpus });
+    }
+    if stored.storage_bytes != assigned.storage_bytes {
+        let (stored, assigned) = (stored.storage_bytes, assigned.storage_bytes);
+        found.push(Difference::Storage { stored, assigned });
     }
     if stored.ports != assigned.ports {
         found.push(Difference::Ports);

@@ -32,6 +32,10 @@ pub enum Mismatch {
     Memory,
     /// The node has too few CPUs, or too few that are not dedicated through `cpuBind`.
     Cpus,
+    /// The node has too few GPUs left.
+    Gpus,
+    /// The node has too little storage left for the reservation.
+    Storage,
     /// The node is not up. Ignored for a workload whose placement names the node.
     Down,
     /// The node is cordoned.
@@ -56,6 +60,8 @@ impl Mismatch {
             Self::HostPort => ("has", "have", "a host port in use"),
             Self::Memory => ("lacks", "lack", "memory"),
             Self::Cpus => ("lacks", "lack", "CPUs"),
+            Self::Gpus => ("lacks", "lack", "GPUs"),
+            Self::Storage => ("lacks", "lack", "storage"),
             Self::Down => ("is", "are", "down"),
             Self::Cordoned => ("is", "are", "cordoned"),
             Self::Pinned => ("is", "are", "pinned"),
@@ -226,7 +232,9 @@ fn check_device(
     let bindable = u64::from(report.cpus.saturating_sub(1)) * 1_000;
     let has_cpus = spec.resources.cpus_milli.unwrap_or(0).div_ceil(1_000) <= report.cpus
         && fits(wanted.bound_cpus_milli, used.bound_cpus_milli, bindable);
-    require(has_cpus, Mismatch::Cpus)
+    require(has_cpus, Mismatch::Cpus)?;
+    require(fits(wanted.gpus, used.gpus, report.gpus), Mismatch::Gpus)?;
+    require(fits(wanted.storage_bytes, used.storage_bytes, report.storage_bytes), Mismatch::Storage)
 }
 
 fn require(condition: bool, otherwise: Mismatch) -> Result<(), Mismatch> {

@@ -17,7 +17,7 @@ pub(crate) fn create_request(
     container: ContainerRecord,
     engine: Option<EngineKind>,
 ) -> CreateRequest {
-    let (env, mut manifest) = (&cx.env, workload.manifest_for_create());
+    let (env, mut manifest) = (&cx.env, workload.manifest_for_create(&container.gpus));
     let owner = manifest.spec.network.owner().and_then(|name| workload.running_network_owner(name));
     let mut former_tag = None;
     if let Some(digest) = &container.repo_digest {
@@ -41,6 +41,7 @@ pub(crate) fn create_request(
         spec_hash: container.spec_hash,
         auto_remove: workload.is_auto_removed(),
         network_owner: owner.cloned(),
+        gpus: container.gpus,
         store: env.store.clone(),
         node: env.node.clone(),
         cluster_identifier: env.cluster_identifier.clone().filter(|_| workload.is_from_cluster()),

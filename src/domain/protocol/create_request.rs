@@ -50,6 +50,8 @@ pub struct CreateRequest {
     pub auto_remove: bool,
     /// The running container whose network namespace the new one joins, if any.
     pub network_owner: Option<NetworkOwner>,
+    /// The GPUs that the agent has added to the CDI devices of `manifest`.
+    pub gpus: Box<[String]>,
     /// The ID of the agent's local store.
     pub store: StoreId,
     /// The name of the node.
@@ -99,6 +101,7 @@ impl CreateRequest {
         let optional = [
             (label::SECRETS, secret_names(&self.manifest.spec, self.source)),
             (label::AUTO_REMOVE, self.auto_remove.then(|| "true".to_owned())),
+            (label::GPUS, (!self.gpus.is_empty()).then(|| self.gpus.join(","))),
             (label::CLUSTER, self.cluster_identifier.clone()),
             (label::NETWORK_OWNER, self.network_owner.as_ref().map(NetworkOwner::to_label)),
         ];

@@ -117,6 +117,7 @@ fn container_status(workload: &Workload, context: Context) -> ContainerStatus {
         generation: record.current.as_ref().map_or(0, |current| current.generation),
         lacks_manifest: record.current.is_some() && workload.manifest_of(Slot::Current).is_none(),
         limits: workload.limits(),
+        gpus: workload.gpus_of(Slot::Current).into(),
         observed_at: None,
         is_unresponsive: workload.calls_time_out(),
         pid: live.map_or(0, |details| details.pid),

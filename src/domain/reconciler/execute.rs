@@ -217,15 +217,16 @@ impl Reconciler {
     }
 
     fn prepare_create(&mut self, uid: &Uid) -> Option<Call> {
+        let gpus = self.resources.gpus.choose(&self.cx, self.cx.workloads.get(uid)?)?;
         let workload = self.cx.workloads.get_mut(uid)?;
         if workload.awaits_host_path() {
             // A missing host path is polled every few seconds, possibly for weeks, so use a check
             // that writes nothing to the store.
-            let op = OperationKind::CheckPaths(workload.next_manifest().clone());
+            let op = OperationKind::CheckPaths(workload.next_manifest().with_gpus(&gpus));
             return Some(Call::unrecorded(InFlightKind::CheckPaths, op));
         }
         let new_name = |key: &WorkloadKey| self.operations.next_container_name(key);
-        let container = workload.prepare_create(new_name, self.cx.env.context());
+        let container = workload.prepare_create(new_name, gpus, self.cx.env.context());
         let write_ahead = if self.cx.store.is_failing() {
             // The store cannot be written, so create the container without a journal entry. Its
             // labels are enough to find it later.

@@ -68,6 +68,7 @@ impl Reconciler {
         }
         self.advance_releases();
         self.ports.wake(&mut self.cx);
+        self.resources.gpus.wake(&mut self.cx);
         self.cx.workloads.pop_due().or_else(|| self.operations.next_start(self.cx.now()))
     }
 
@@ -109,6 +110,7 @@ impl Reconciler {
         self.sources.cluster.update_lease_of(&mut self.cx, uid);
         self.releases.track(&self.cx, uid);
         self.ports.begin_pass(&mut self.cx, uid);
+        self.resources.gpus.begin_pass(uid);
         let is_idle = !self.engine.is_ready() || self.cx.env.suspended;
         self.engine_recovery.track(&mut self.cx, uid);
         let context = self.cx.env.context();
@@ -167,6 +169,9 @@ impl Reconciler {
                     break;
                 }
                 is_waiting = match self.ports.check(&mut self.cx, uid, &decision) {
+                    PortGate::Open if !self.resources.gpus.allows(&mut self.cx, uid, &decision) => {
+                        true
+                    }
                     PortGate::Open => !self.dependencies.allows(&mut self.cx, uid, &decision),
                     PortGate::Closed => true,
                     PortGate::Replan => continue,

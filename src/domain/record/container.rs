@@ -52,6 +52,8 @@ pub struct ContainerRecord {
     pub adopted_from: Option<Uid>,
     /// The resource limits that have been applied to the container.
     pub resources: AppliedResources,
+    /// The CDI names of the GPUs that the agent assigned to the container.
+    pub gpus: Box<[String]>,
 }
 
 impl ContainerRecord {
@@ -72,6 +74,7 @@ impl ContainerRecord {
             repo_digest: None,
             adopted_from: None,
             resources: AppliedResources::default(),
+            gpus: Box::default(),
         }
     }
 
@@ -88,7 +91,7 @@ impl ContainerRecord {
         let labels = &summary.labels;
         let record =
             Self::new(labels.container_name.clone(), labels.generation, labels.spec_hash.clone());
-        Self { id: Some(summary.id.clone()), ..record }
+        Self { id: Some(summary.id.clone()), gpus: labels.gpus.clone(), ..record }
     }
 
     /// Returns true if `summary`, an entry of the engine's container list, describes this

@@ -100,13 +100,15 @@ pub fn node_report(
         engine: node.engine_kind,
         cpus: node.cluster.cpus,
         memory_bytes: node.cluster.memory_bytes,
+        gpus: node.cluster.gpus,
+        storage_bytes: node.cluster.storage_bytes,
         other_sources: other_sources(workloads),
         applied_change: node.cluster.applied.as_ref().map(|applied| applied.change.clone()),
         conditions: engine.into_iter().chain(conditions).collect(),
     }
 }
 
-/// Returns the memory, CPUs and host ports taken by the node's non-cluster workloads, counted as
+/// Returns the resources and host ports taken by the node's non-cluster workloads, counted as
 /// the node's own admission checks count them.
 fn other_sources(workloads: &[Arc<WorkloadStatus>]) -> Allocation {
     let mut total = Allocation::default();

@@ -69,6 +69,12 @@ pub struct NodeReport {
     pub cpus: u32,
     /// The total memory in bytes that workloads may reserve.
     pub memory_bytes: u64,
+    /// The number of GPUs that workloads may reserve.
+    #[serde(skip_serializing_if = "details::is_default")]
+    pub gpus: u64,
+    /// The total disk space in bytes that workloads may reserve.
+    #[serde(skip_serializing_if = "details::is_default")]
+    pub storage_bytes: u64,
     /// The resources taken by the node's local and manifests-directory workloads.
     pub other_sources: Allocation,
     /// The ID of the last change to its assignments that the node has durably applied.

@@ -1,5 +1,5 @@
-//! Checks that workloads fit the node's CPUs and memory, and assigns CPUs to workloads. Usage is
-//! never stored, because it follows from the specs.
+//! Checks that workloads fit the node's CPUs, memory, GPUs and storage, and assigns CPUs and GPUs
+//! to workloads. Usage is never stored, because it follows from the specs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
@@ -8,22 +8,28 @@ use std::sync::Arc;
 use crate::domain::ids::{Uid, WorkloadKey};
 use crate::domain::protocol::{Rejection, Response};
 use crate::domain::record::Desired;
-use crate::domain::spec::WorkloadManifest;
+use crate::domain::spec::{Spec, WorkloadManifest};
 use crate::domain::state::Cx;
 use crate::domain::status::ConditionType;
 use crate::domain::workload::Workload;
 use crate::util::text::count_of;
 use cpuset::ExclusiveCpuRequest;
+use gpus::GpuAllocator;
 
 pub mod cpuset;
+mod gpus;
 
-/// The CPUs and memory that the node offers to workloads.
-#[derive(Clone, PartialEq, Eq, Debug)]
+/// The resources that the node offers to workloads.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Capacity {
     /// The IDs of the node's CPUs.
     pub cpus: Vec<u32>,
     /// The total memory in bytes that workloads may reserve.
     pub memory_bytes: u64,
+    /// The CDI names of the GPUs that workloads may reserve.
+    pub gpus: Vec<String>,
+    /// The total disk space in bytes that workloads may reserve.
+    pub storage_bytes: u64,
 }
 
 /// The manifests of a set of workloads.
@@ -34,6 +40,7 @@ type Manifests<'a> = BTreeMap<&'a Uid, &'a Arc<WorkloadManifest>>;
 #[derive(Debug)]
 pub(crate) struct ResourceManager {
     capacity: Capacity,
+    pub gpus: GpuAllocator,
     /// True if some workloads currently have exclusive CPUs.
     has_exclusive_cpus: bool,
     /// The workloads whose new resource limits the engine rejected, and whose previous limits must
@@ -43,12 +50,13 @@ pub(crate) struct ResourceManager {
 
 impl ResourceManager {
     pub fn new(capacity: Capacity) -> Self {
-        Self { capacity, has_exclusive_cpus: false, rejected_resizes: BTreeSet::new() }
+        let gpus = GpuAllocator::new(capacity.gpus.clone());
+        Self { capacity, gpus, has_exclusive_cpus: false, rejected_resizes: BTreeSet::new() }
     }
 
-    /// Checks that the node has enough CPUs and memory for the desired state after `changes`, which
-    /// give each changed workload's new manifest, or `None` if it is removed. On a node that is
-    /// already overcommitted, changes that ask for nothing more are still accepted.
+    /// Checks that the node has enough CPUs, memory and storage for the desired state after
+    /// `changes`, which give each changed workload's new manifest, or `None` if it is removed. On a
+    /// node that is already overcommitted, changes that ask for nothing more are still accepted.
     pub fn check_capacity<'a>(
         &self,
         cx: &'a Cx,
@@ -61,8 +69,7 @@ impl ResourceManager {
         }
         let mut changed = after.iter().filter(|(uid, new)| before.get(*uid) != Some(new));
         changed.try_for_each(|(_, manifest)| self.check_cpus(manifest))?;
-        let totals = (total_reserved_memory(&before), total_reserved_memory(&after));
-        if !overcommit && let Some(text) = self.describe_memory_shortage(totals.0, totals.1) {
+        if !overcommit && let Some((_, text)) = self.find_exceeded_budget(&before, &after) {
             let hint = "reserve less, or use `bargee deploy --overcommit`";
             return Err(Rejection::Conflict(format!("{text}; {hint}")));
         }
@@ -110,23 +117,16 @@ impl ResourceManager {
         Some((&manifest.key, text))
     }
 
-    /// If the node has too little memory for `changes`, returns the workload whose reservation
-    /// grows the most, and an error message. `changes` is as in [`Self::check_capacity`].
-    pub fn find_memory_shortage<'a>(
+    /// If the node has too little memory or storage for `changes`, returns the workload whose
+    /// reservation grows the most, and an error message. `changes` is as in
+    /// [`Self::check_capacity`].
+    pub fn find_reservation_shortage<'a>(
         &self,
         cx: &'a Cx,
         changes: &[(&'a Uid, Option<&'a Arc<WorkloadManifest>>)],
     ) -> Option<(&'a WorkloadKey, String)> {
         let (before, after) = manifests_around(cx, changes.iter().copied());
-        let totals = (total_reserved_memory(&before), total_reserved_memory(&after));
-        let text = self.describe_memory_shortage(totals.0, totals.1)?;
-        let reserved = |manifest: &WorkloadManifest| {
-            manifest.spec.resources.memory_reservation_bytes.unwrap_or(0)
-        };
-        let (_, manifest) = after.into_iter().max_by_key(|(uid, manifest)| {
-            reserved(manifest).saturating_sub(before.get(uid).map_or(0, |old| reserved(old)))
-        })?;
-        Some((&manifest.key, text))
+        self.find_exceeded_budget(&before, &after)
     }
 
     fn check_cpus(&self, manifest: &WorkloadManifest) -> Result<(), Rejection> {
@@ -151,17 +151,33 @@ impl ResourceManager {
         )))
     }
 
-    fn describe_memory_shortage(&self, before: u64, after: u64) -> Option<String> {
-        let available = self.capacity.memory_bytes;
-        if after <= available || after <= before {
-            return None;
-        }
-        let [after, before, available] =
-            [after, before, available].map(|bytes| bytes.div_ceil(1 << 20));
-        Some(format!(
-            "the total memoryReservation would be {after}Mi, but only {available}Mi is available \
-             to workloads ({before}Mi is reserved now)"
-        ))
+    fn find_exceeded_budget<'a>(
+        &self,
+        before: &Manifests<'a>,
+        after: &Manifests<'a>,
+    ) -> Option<(&'a WorkloadKey, String)> {
+        let check = |field: &str, available: u64, reserved: fn(&Spec) -> u64| {
+            let [old, new] = [before, after].map(|all| {
+                all.values().map(|manifest| reserved(&manifest.spec)).fold(0, u64::saturating_add)
+            });
+            if new <= available.max(old) {
+                return None;
+            }
+            let (_, &manifest) = after.iter().max_by_key(|(uid, manifest)| {
+                let old = before.get(*uid).map_or(0, |old| reserved(&old.spec));
+                reserved(&manifest.spec).saturating_sub(old)
+            })?;
+            let [new, old, available] = [new, old, available].map(|bytes| bytes.div_ceil(1 << 20));
+            let text = format!(
+                "the total {field} would be {new}Mi, but only {available}Mi is available to \
+                 workloads ({old}Mi is reserved now)"
+            );
+            Some((&manifest.key, text))
+        };
+        let Capacity { memory_bytes, storage_bytes, .. } = self.capacity;
+        let memory = |spec: &Spec| spec.resources.memory_reservation_bytes.unwrap_or(0);
+        check("memoryReservation", memory_bytes, memory)
+            .or_else(|| check("storage", storage_bytes, |spec| spec.reservations.storage_bytes))
     }
 
     /// Assigns CPUs to every workload, and queues those whose assignment changed for
@@ -280,9 +296,4 @@ fn cpu_requests<'a>(cx: &'a Cx, manifests: &Manifests) -> Vec<ExclusiveCpuReques
 fn exclusive_millicpus(manifest: &WorkloadManifest) -> Option<u32> {
     let resources = &manifest.spec.resources;
     resources.cpus_milli.filter(|_| resources.cpu_bind)
-}
-
-fn total_reserved_memory(all: &Manifests) -> u64 {
-    let each = all.values().filter_map(|manifest| manifest.spec.resources.memory_reservation_bytes);
-    each.fold(0, u64::saturating_add)
 }

@@ -107,6 +107,8 @@ pub struct OwnerLabels {
     /// The container whose network namespace this one shares, from the `bargee.network-owner`
     /// label.
     pub network_owner: Option<Box<NetworkOwner>>,
+    /// The CDI names of the container's GPUs, from the `bargee.gpus` label.
+    pub gpus: Box<[String]>,
 }
 
 /// Identifies a container whose network namespace other containers share. Includes the start time,
@@ -175,6 +177,8 @@ pub mod label {
     pub const SECRETS: &str = "bargee.secrets";
     /// Container label that is present if the workload is a `bargee run --rm` job.
     pub const AUTO_REMOVE: &str = "bargee.auto-remove";
+    /// Container label that lists the CDI names of the GPUs that the agent assigned, if any.
+    pub const GPUS: &str = "bargee.gpus";
     /// Container label that is present if the agent resolved a directory of links to devices.
     pub const LINKED_DEVICES: &str = "bargee.linked-devices";
     /// Container label that identifies the container whose network namespace the labeled container
@@ -210,6 +214,8 @@ impl OwnerLabels {
             network_owner: get(label::NETWORK_OWNER)
                 .and_then(NetworkOwner::from_label)
                 .map(Box::new),
+            gpus: get(label::GPUS)
+                .map_or_else(Box::default, |names| names.split(',').map(str::to_owned).collect()),
         })
     }
 }

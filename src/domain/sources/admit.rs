@@ -59,7 +59,7 @@ fn find_offenders(
         return Some((keys, message));
     }
     let manifests = changed_manifests(cx, changes);
-    if let Some((key, message)) = resources.find_memory_shortage(cx, &manifests) {
+    if let Some((key, message)) = resources.find_reservation_shortage(cx, &manifests) {
         return Some((vec![key.clone()], message));
     }
     // The limit on the number of workloads is the only check that can still fail.

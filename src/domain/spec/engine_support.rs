@@ -329,6 +329,8 @@ pub const TABLE: &[FieldSupport] = &[
     native("spec.resources.cpuset"),
     emulated("spec.resources.cpuBind"),
     native("spec.resources.pids"),
+    emulated("spec.resources.gpus"),
+    emulated("spec.resources.storage"),
     emulated("spec.restart"),
     emulated("spec.restart.policy"),
     emulated("spec.restart.maxRetries"),

@@ -12,7 +12,9 @@ use super::mount::{ConfigContent, InlineConfig, MountOptions, Propagation, Relab
 use super::network::{Attachment, Network, NetworkOptions, StaticAddresses, Subnet};
 use super::secret::SecretRef;
 use super::security::{Device, SecurityContext, SecurityOpt, Ulimit};
-use super::workload::{EnvFile, LogSpec, Mount, MountSource, Port, Spec, WorkloadManifest};
+use super::workload::{
+    EnvFile, LogSpec, Mount, MountSource, Port, Reservations, Spec, WorkloadManifest,
+};
 use crate::domain::ids::{SpecHash, Token};
 
 /// Version of the rules for computing the spec hash. Change the version whenever the rules change.
@@ -38,8 +40,8 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
         schedule: _,
         // An existing container already has its volumes.
         compose: _,
-        // Limits are changed in place.
-        resources: _,
+        // Limits are changed in place, and storage is only accounted for.
+        resources: _, reservations: Reservations { gpus, storage_bytes: _ },
     } = spec;
     let mut hasher = Hasher(Sha256::new());
     hasher.field("image", &[image]);
@@ -119,6 +121,7 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
         hasher.field(kind.plural(), &[bind_path, if *read_only { "ro" } else { "rw" }]);
     }
     hasher.security_context(security_context);
+    hasher.number("gpus", Some(*gpus).filter(|count| *count != 0));
     hasher.finish()
 }
 

@@ -42,6 +42,6 @@ pub use update::{OnUpdateFailure, UpdateSpec, UpdateStrategy};
 pub use window::UpdateWindow;
 pub use workload::{
     CrashLoopPolicy, EnvFile, Image, LogSpec, Mount, MountSource, Port, Protocol, PullPolicy,
-    Rerun, Resources, RestartPolicy, RestartSpec, Spec, StopSpec, StringMap, ValidationError,
-    WorkloadManifest, string_map,
+    Rerun, Reservations, Resources, RestartPolicy, RestartSpec, Spec, StopSpec, StringMap,
+    ValidationError, WorkloadManifest, string_map,
 };

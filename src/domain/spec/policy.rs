@@ -94,6 +94,11 @@ impl DevicePolicy {
         is_listed(&self.host_namespaces, name)
     }
 
+    /// Returns true if containers may use the CDI device `name`.
+    pub fn allows_cdi_device(&self, name: &str) -> bool {
+        is_listed(&self.devices, name)
+    }
+
     /// Checks everything in `spec` but its [`HostAccess`]es.
     pub fn check(&self, spec: &Spec) -> Result<(), Violation> {
         // Without `..`, so that a new field must be considered here.

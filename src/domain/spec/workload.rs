@@ -111,6 +111,16 @@ impl WorkloadManifest {
     pub fn takes_over_snapshot_data(&self) -> bool {
         self.alternate_key().is_some() && !self.spec.update.snapshot.is_empty()
     }
+
+    /// Returns the manifest with the assigned `gpus` among its CDI devices, as the engine and the
+    /// device's policy must see it.
+    pub fn with_gpus(self: &Arc<Self>, gpus: &[String]) -> Arc<Self> {
+        let mut manifest = Arc::clone(self);
+        for gpu in gpus.iter().filter(|gpu| !self.spec.security_context.cdi_devices.contains(gpu)) {
+            Arc::make_mut(&mut manifest).spec.security_context_mut().cdi_devices.push(gpu.clone());
+        }
+        manifest
+    }
 }
 
 /// The `spec` section of a manifest. The fields are documented in `docs/manifest.md`.
@@ -178,6 +188,8 @@ pub struct Spec {
     pub health_check: Option<HealthCheck>,
     /// The container's CPU, memory and process limits.
     pub resources: Resources,
+    /// The GPUs and storage that the workload reserves.
+    pub reservations: Reservations,
     /// The container's privileges and its access to the host.
     pub security_context: Arc<SecurityContext>,
     /// The workloads that this one depends on, each with the condition it must meet before this one
@@ -439,6 +451,16 @@ pub struct Resources {
     pub pids: Option<u32>,
 }
 
+/// The fields of `spec.resources` that the agent accounts for, and that are no limits of a
+/// container.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Reservations {
+    /// The number of GPUs that the workload gets for itself.
+    pub gpus: u32,
+    /// The disk space in bytes that the workload expects to use. Not enforced.
+    pub storage_bytes: u64,
+}
+
 /// A container's log driver and log size limits. Every container has these settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct LogSpec {
@@ -512,6 +534,7 @@ impl Spec {
             stop: StopSpec::default(),
             health_check: None,
             resources: Resources::default(),
+            reservations: Reservations::default(),
             security_context: Arc::default(),
             depends_on: BTreeMap::new(),
             schedule: limits::DEFAULT_SCHEDULE,

@@ -52,6 +52,8 @@ pub enum Blocker {
     EngineRestart,
     /// Another workload has not released a host port yet.
     HostPort(PortWait),
+    /// The workload's GPUs are not free yet.
+    Gpu(GpuWait),
     /// Too many containers are starting at once, or another workload must start first.
     StartSlot,
     /// The old container keeps running until these dependents have stopped or finished.
@@ -98,6 +100,12 @@ impl fmt::Display for Blocker {
             Self::EngineRestart => f.write_str("waiting for engineRecovery.command to finish"),
             Self::HostPort(PortWait { port, holder }) => {
                 write!(f, "waiting for {holder} to release host port {port}")
+            }
+            Self::Gpu(GpuWait::Release { gpu, holder }) => {
+                write!(f, "waiting for {holder} to release the GPU {gpu}")
+            }
+            Self::Gpu(GpuWait::Free) => {
+                f.write_str("too few GPUs are free; `bargee node resources` shows their use")
             }
             Self::StartSlot => {
                 let limit = limits::MAX_CONCURRENT_STARTS;
@@ -189,6 +197,20 @@ impl BlockingDependents {
     pub fn is_empty(&self) -> bool {
         self.listed.is_empty()
     }
+}
+
+/// What a workload with `resources.gpus` is waiting for.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum GpuWait {
+    /// Enough GPUs that no other workload has reserved. The device has fewer than it had.
+    Free,
+    /// Another workload's release of a GPU.
+    Release {
+        /// The GPU's CDI name.
+        gpu: String,
+        /// The workload that still has the GPU.
+        holder: Box<WorkloadKey>,
+    },
 }
 
 /// A host port that a workload is waiting for.

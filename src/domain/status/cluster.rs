@@ -141,6 +141,10 @@ pub struct ClusterNodeStatus {
     pub cpus: u32,
     /// The total memory in bytes that workloads may reserve.
     pub memory_bytes: u64,
+    /// The number of GPUs that workloads may reserve.
+    pub gpus: u64,
+    /// The total disk space in bytes that workloads may reserve.
+    pub storage_bytes: u64,
 }
 
 /// The part of a workload's status that only cluster workloads have.

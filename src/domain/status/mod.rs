@@ -14,7 +14,7 @@ pub mod task;
 pub mod transition;
 pub mod workload;
 
-pub use blocker::{Blocker, BlockingDependents, PortWait, SnapshotWait, WindowWait};
+pub use blocker::{Blocker, BlockingDependents, GpuWait, PortWait, SnapshotWait, WindowWait};
 pub use catalog::{CatalogWait, ItemContent, ItemError, ItemErrorReason, ItemState, ItemStatus};
 pub use cluster::{
     AssignmentRejection, ClusterConnection, ClusterInstanceStatus, ClusterNodeStatus, JoinStatus,

@@ -178,6 +178,8 @@ pub enum Reason {
     WaitingForRemoval,
     /// Another workload has not released a host port yet.
     WaitingForHostPort,
+    /// Too few GPUs are free, or another workload has not released one yet.
+    WaitingForGpu,
     /// An update is copying the mounts in `update.snapshot`, or checking the space for the copy.
     TakingSnapshot,
     /// A rollback is restoring the mounts in `update.snapshot`.

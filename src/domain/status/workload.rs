@@ -81,6 +81,8 @@ pub struct ContainerStatus {
     pub lacks_manifest: bool,
     /// The resource limits that the container should have.
     pub limits: Resources,
+    /// The CDI names of the GPUs that the agent assigned to the container.
+    pub gpus: Box<[String]>,
     /// When the engine reported the last change of the container. `None` until it is inspected.
     pub observed_at: Option<BootInstant>,
     /// True if engine calls for this container time out. The agent then does not treat the

@@ -17,6 +17,7 @@ pub mod dependency_state;
 mod engine_lost;
 mod events;
 mod failure_log;
+mod gpus;
 pub mod health;
 mod names;
 pub mod network_owner;

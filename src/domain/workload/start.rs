@@ -61,16 +61,18 @@ impl Workload {
     pub fn prepare_create(
         &mut self,
         new_name: impl FnOnce(&WorkloadKey) -> ContainerName,
+        gpus: Box<[String]>,
         context: Context,
     ) -> ContainerRecord {
         let reserved = self.record.next.as_ref().map(|next| next.name.clone());
         let name = reserved.unwrap_or_else(|| new_name(self.key()));
-        let new = self.new_container_record(name);
+        let new = ContainerRecord { gpus, ..self.new_container_record(name) };
         if let Some(next) = &mut self.record.edit_without_saving().next {
             // The image and limits are saved with the container's ID. An agent that crashes before
             // then removes the container when it replays the journal.
             next.image_id.clone_from(&new.image_id);
             next.resources = new.resources.clone();
+            next.gpus.clone_from(&new.gpus);
             if next.generation != new.generation
                 && let Some(next) = self.edit_container(Slot::Next)
             {
@@ -86,9 +88,10 @@ impl Workload {
         new
     }
 
-    /// Returns the manifest to create the next container from, including its assigned CPUs.
-    pub fn manifest_for_create(&self) -> Arc<WorkloadManifest> {
-        let mut manifest = self.next_manifest().clone();
+    /// Returns the manifest to create the next container from, including its assigned CPUs and
+    /// `gpus`.
+    pub fn manifest_for_create(&self, gpus: &[String]) -> Arc<WorkloadManifest> {
+        let mut manifest = self.next_manifest().with_gpus(gpus);
         if self.assigned_cpus.is_some() || self.held_limits(self.next_hash()).is_some() {
             Arc::make_mut(&mut manifest).spec.resources = self.next_limits();
         }
@@ -201,7 +204,7 @@ impl Workload {
     /// call to make. `slot` says which container, such as the current one or its replacement.
     pub fn prepare_start(&mut self, slot: Slot, context: Context) -> Option<OperationKind> {
         let id = self.container_id(slot)?.clone();
-        let manifest = self.manifest_of(slot).cloned();
+        let manifest = self.manifest_of(slot).map(|it| it.with_gpus(self.gpus_of(slot)));
         self.note_data_may_change();
         self.record_boot(context);
         self.observed.start_event_received = false;

@@ -175,7 +175,9 @@ fn unsupported_setting(
     settings: &convert::Settings,
 ) -> Option<&'static str> {
     if !spec.security_context.cdi_devices.is_empty() && !settings.has_cdi() {
-        return Some("cdiDevices requires containerd 1.7 or later with enable_cdi = true");
+        return Some(
+            "cdiDevices or resources.gpus requires containerd 1.7 or later with enable_cdi = true",
+        );
     }
     let hosts = &spec.security_context.extra_hosts;
     let has_names = !hosts.is_empty() || spec.network.is_customized();

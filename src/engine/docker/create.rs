@@ -25,6 +25,8 @@ pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck
         env: _, env_files: _, dotenv_files: _, configs: _, catalog: _, compose: _,
         env_secrets: _, dotenv_secrets: _,
         node_env: _,
+        // The agent has added the GPUs to the CDI devices.
+        reservations: _,
         // The agent implements these itself.
         registry: _, pull: _, platform: _, restart: _, rerun: _, update: _, depends_on: _,
         schedule: _,

@@ -27,14 +27,14 @@ const FEATURES: &[Feature] = &[
         is_used: |spec| spec.check().is_some_and(|check| check.start_interval.is_some()),
     },
     Feature {
-        field: "cdiDevices",
+        field: "cdiDevices or resources.gpus",
         flavor: Flavor::Docker,
         since: ApiVersion::new(1, 44),
         release: "Docker 25",
         is_used: |spec| !spec.security_context.cdi_devices.is_empty(),
     },
     Feature {
-        field: "cdiDevices",
+        field: "cdiDevices or resources.gpus",
         flavor: Flavor::Podman,
         since: ApiVersion::new(5, 4),
         release: "Podman 5.4",

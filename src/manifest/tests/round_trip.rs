@@ -9,8 +9,9 @@ use super::*;
 use crate::domain::ids::{DnsLabel, WorkloadKey};
 use crate::domain::spec::{
     Check, Condition, CrashLoopPolicy, Dependency, Device, EnvFile, HealthCheck, LogSpec, Mount,
-    MountSource, Network, OnUnhealthy, OnUpdate, Port, Protocol, PullPolicy, Rerun, Resources,
-    RestartPolicy, RestartSpec, SecurityContext, SecurityOpt, Spec, StopSpec, Test, Tmpfs, Ulimit,
+    MountSource, Network, OnUnhealthy, OnUpdate, Port, Protocol, PullPolicy, Rerun, Reservations,
+    Resources, RestartPolicy, RestartSpec, SecurityContext, SecurityOpt, Spec, StopSpec, Test,
+    Tmpfs, Ulimit,
 };
 use crate::domain::time::Millis;
 use crate::manifest::workload::render;
@@ -347,6 +348,10 @@ fn spec() -> impl Strategy<Value = Spec> {
                 rerun,
                 stop,
                 health_check,
+                reservations: Reservations {
+                    gpus: resources.pids.unwrap_or(0) % 4,
+                    storage_bytes: resources.memory_bytes.unwrap_or(0),
+                },
                 resources,
                 security_context: isolation.into(),
                 depends_on,

@@ -11,8 +11,8 @@ use super::{
 use crate::domain::cluster::desired::NodeSettings;
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey};
 use crate::domain::spec::{
-    CatalogItem, ComposeService, ItemKind, LogSpec, PullPolicy, Registry, Rerun, Resources,
-    RestartPolicy, RestartSpec, SecretDocument, Spec, StopSpec, StringMap, UpdateSpec,
+    CatalogItem, ComposeService, ItemKind, LogSpec, PullPolicy, Registry, Rerun, Reservations,
+    Resources, RestartPolicy, RestartSpec, SecretDocument, Spec, StopSpec, StringMap, UpdateSpec,
     UpdateStrategy, WorkloadManifest, engine_support, image_ref, string_map,
 };
 use crate::limits::{DEFAULT_SCHEDULE, MIN_STABLE_MS, MIN_UPDATE_PERIOD_MS, RESTART_DELAY_MIN_MS};
@@ -27,6 +27,9 @@ use crate::yaml::field::{Field, Members};
 
 /// Maximum value of `log.maxFiles`.
 const MAX_LOG_FILES: u32 = 100;
+/// Maximum value of `resources.gpus`.
+const MAX_GPUS: u32 = 64;
+
 /// The values of `resources.cpuShares` that the kernel accepts.
 const CPU_SHARES: std::ops::RangeInclusive<u32> = 2..=262_144;
 /// Maximum value of `spec.schedule`.
@@ -236,6 +239,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
     let policy = restart.map(|restart| restart.policy);
     let network = networks::network(field, &members, context);
     let pull = members.or("pull", PullPolicy::Missing, choice(enums::PULL));
+    let (resources, reservations) = members.or_default("resources", resources);
     let spec = Spec {
         registry: members.optional("registry", |field| registry_name(field, context)),
         env: string_map(env.values),
@@ -258,7 +262,8 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
         mounts: members.or_default("volumes", volumes::mounts),
         configs: members.or_default("configs", configs::configs),
         catalog: catalog::mounts(&members, context),
-        resources: members.or_default("resources", resources),
+        resources,
+        reservations,
         log: members.or_default("log", log),
         compose: members.optional("compose", compose).map(Box::new),
         rerun: members.or_default("rerun", |field| rerun(field, policy)),
@@ -379,8 +384,12 @@ fn stop(field: &Field) -> Option<StopSpec> {
     members.if_valid(StopSpec { signal, grace })
 }
 
-fn resources(field: &Field) -> Option<Resources> {
+fn resources(field: &Field) -> Option<(Resources, Reservations)> {
     let members = field.members(&schema::RESOURCES)?;
+    let reservations = Reservations {
+        gpus: members.or("gpus", 0, number(0..=MAX_GPUS)),
+        storage_bytes: members.or("storage", 0, size),
+    };
     let resources = members.if_valid(Resources {
         cpus_milli: members.optional("cpus", quantity::cpus),
         cpu_shares: members.optional("cpuShares", number(CPU_SHARES)),
@@ -391,7 +400,9 @@ fn resources(field: &Field) -> Option<Resources> {
         cpu_bind: members.or("cpuBind", false, enums::flag),
         pids: members.optional("pids", number(1..=i32::MAX.unsigned_abs())),
     })?;
-    let Some(conflict) = resource_conflict(&resources) else { return Some(resources) };
+    let Some(conflict) = resource_conflict(&resources) else {
+        return Some((resources, reservations));
+    };
     field.reject(conflict)
 }
 

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use super::{catalog, configs, depends, devices, health, kernel, networks, ports, volumes, window};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::{
-    Check, ComposeService, EnvFile, HealthCheck, ItemKind, LogSpec, Resources, RestartSpec,
-    SecretRef, SecurityContext, Spec, StopSpec, StringMap, Ulimit, UpdateSpec,
+    Check, ComposeService, EnvFile, HealthCheck, ItemKind, LogSpec, Reservations, Resources,
+    RestartSpec, SecretRef, SecurityContext, Spec, StopSpec, StringMap, Ulimit, UpdateSpec,
 };
 use crate::manifest::enums;
 use crate::manifest::secret::render_reference;
@@ -95,7 +95,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
     let Spec {
         image, registry, pull, platform, entrypoint, command, working_dir, user, tty, stdin,
         runtime, env, env_files, dotenv_files, ports, expose, mounts, configs, catalog, network,
-        restart, rerun, update, stop, health_check, resources, security_context,
+        restart, rerun, update, stop, health_check, resources, reservations, security_context,
         depends_on, schedule, log, compose, env_secrets, dotenv_secrets, node_env,
     } = spec;
     let RestartSpec { policy, max_retries, delay, max_delay, crash_loop_policy, recreate } =
@@ -140,7 +140,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("network", networks::render_network(network))
         .with("networks", networks::render_attachments(network));
     with_security(json, security_context)
-        .with("resources", resources_json(resources))
+        .with("resources", resources_json(resources, *reservations))
         .with("restart", restart)
         .with("rerun", enums::name_of(enums::RERUN, rerun))
         .with("update", update_json(update))
@@ -229,7 +229,8 @@ fn with_security(json: Object, security: &SecurityContext) -> Object {
         .with_unless("oomScoreAdj", oom_score_adj, &["0"])
 }
 
-fn resources_json(resources: &Resources) -> Object {
+fn resources_json(resources: &Resources, reservations: Reservations) -> Object {
+    let Reservations { gpus, storage_bytes } = reservations;
     #[rustfmt::skip]
     let Resources {
         cpus_milli, cpu_shares, memory_bytes, memory_reservation_bytes, memory_swap_bytes, cpuset,
@@ -246,6 +247,8 @@ fn resources_json(resources: &Resources) -> Object {
         .with("cpuset", cpuset)
         .with("cpuBind", cpu_bind)
         .with("pids", pids)
+        .with_unless("gpus", gpus, &["0"])
+        .with("storage", (storage_bytes > 0).then(|| format_size(storage_bytes)))
 }
 
 fn health_check_json(check: &HealthCheck) -> Object {

@@ -229,6 +229,8 @@ struct ContainerRow<'a> {
     adopted_from: Option<Uid>,
     #[serde(rename = "given", default, skip_serializing_if = "is_default")]
     resources: AppliedResourcesRow,
+    #[serde(default, skip_serializing_if = "is_default")]
+    gpus: Box<[String]>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -511,6 +513,7 @@ impl<'a> ContainerRow<'a> {
             repo_digest: container.repo_digest.clone(),
             adopted_from: container.adopted_from.clone(),
             resources: AppliedResourcesRow::from_domain(&container.resources),
+            gpus: container.gpus.clone(),
         })
     }
 
@@ -535,6 +538,7 @@ impl<'a> ContainerRow<'a> {
             repo_digest: self.repo_digest,
             adopted_from: self.adopted_from,
             resources: self.resources.into_domain(),
+            gpus: self.gpus,
         }
     }
 }

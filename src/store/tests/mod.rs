@@ -371,6 +371,7 @@ fn container_record(number: u64) -> ContainerRecord {
         repo_digest: None,
         adopted_from: None,
         resources: AppliedResources::default(),
+        gpus: ["a/gpu=0".to_owned()].into(),
     }
 }
 

@@ -14,6 +14,7 @@ const NAMES: &str = "workload_state workload_restarts_total workload_last_exit_c
     deploys_in_flight node_up node_memory_capacity_bytes node_memory_reserved_bytes \
     workload_rolled_back node_disk_pressure image_downloaded_bytes_total \
     image_saved_bytes_total \
+    node_gpu_capacity node_gpu_reserved node_storage_capacity_bytes node_storage_reserved_bytes \
     alerts_webhook_up alerts_queued alerts_sent_total alerts_dropped_total \
     node_cpu_capacity_cores node_cpu_reserved_cores journal_entries journal_replayed_total \
     journal_oldest_entry_age_seconds task_queue_length engine_up \

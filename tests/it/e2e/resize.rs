@@ -208,6 +208,22 @@ fn externally_changed_store_row_is_reported_and_fixed() {
     );
 }
 
+/// No test machine has a CDI device, so this checks that the engine is asked for the assigned one.
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn assigned_gpu_is_requested_from_the_engine() {
+    let mut agent = Agent::on(shared());
+    agent.set_env("BARGEE_GPUS", "vendor.test/gpu=0");
+    agent.restart();
+    let with_gpu = |name: &str| Manifest::service(name).with("resources", json!({"gpus": 1}));
+    agent.deploy_with(&[], &[with_gpu("web")]);
+    let web = agent.until_state("web", "Pending(StartingFailed)");
+    assert!(format!("{web:?}").to_lowercase().contains("cdi"), "{web:?}");
+    assert_eq!(agent.deploy_with(&[], &[with_gpu("other")]).code, 5);
+    let node = node_resources(&agent);
+    assert_eq!((node.gpus.len(), node.used.gpus), (1, 1));
+}
+
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
 fn pids_limit_changes_in_place() {

@@ -200,7 +200,11 @@ impl FakeBackend {
             version: "9.9.9",
             token: TOKEN.into(),
             boot_id: "b007".into(),
-            capacity: Capacity { cpus: vec![0, 1, 2, 3], memory_bytes: 400 << 20 },
+            capacity: Capacity {
+                cpus: vec![0, 1, 2, 3],
+                memory_bytes: 400 << 20,
+                ..Capacity::default()
+            },
         };
         let status = NodeStatus {
             engine_up: true,

@@ -126,7 +126,7 @@ pub fn drained_instances(view: &ClusterView, node: &NodeView) -> Vec<wire::Drain
     items.collect()
 }
 
-/// Returns the CPU and memory capacity that a node reports, and how much of it is reserved by
+/// Returns the capacity that a node reports, and how much of it is reserved by
 /// cluster workloads and by the node's other workloads.
 pub fn resources(node: &NodeView) -> ClusterResources {
     let (report, allocation) = (node.report.as_ref(), node.allocation.as_ref());
@@ -142,6 +142,12 @@ pub fn resources(node: &NodeView) -> ClusterResources {
         allocated_memory,
         other_cpus,
         other_memory,
+        gpus: report.map_or(0, |report| report.gpus),
+        allocated_gpus: allocation.map_or(0, |taken| taken.gpus),
+        other_gpus: other.map_or(0, |taken| taken.gpus),
+        storage: report.map_or(0, |report| report.storage_bytes),
+        allocated_storage: allocation.map_or(0, |taken| taken.storage_bytes),
+        other_storage: other.map_or(0, |taken| taken.storage_bytes),
     }
 }
 
@@ -169,6 +175,12 @@ fn sum(a: ClusterResources, b: ClusterResources) -> ClusterResources {
         allocated_memory: a.allocated_memory.saturating_add(b.allocated_memory),
         other_cpus: a.other_cpus + b.other_cpus,
         other_memory: a.other_memory.saturating_add(b.other_memory),
+        gpus: a.gpus.saturating_add(b.gpus),
+        allocated_gpus: a.allocated_gpus.saturating_add(b.allocated_gpus),
+        other_gpus: a.other_gpus.saturating_add(b.other_gpus),
+        storage: a.storage.saturating_add(b.storage),
+        allocated_storage: a.allocated_storage.saturating_add(b.allocated_storage),
+        other_storage: a.other_storage.saturating_add(b.other_storage),
     }
 }
 

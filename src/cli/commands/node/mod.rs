@@ -103,7 +103,7 @@ pub(crate) enum Command {
         #[arg(short, long)]
         force: bool,
     },
-    /// Show CPU and memory capacity, reservations and limits
+    /// Show the capacity, reservations and limits of CPUs, memory, GPUs and storage
     #[command(after_help = RESOURCES_HELP)]
     Resources {
         /// Node of the cluster [default: this device]

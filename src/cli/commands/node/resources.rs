@@ -1,4 +1,4 @@
-//! Implements `bargee node resources`, which shows the CPU and memory capacity, reservations and
+//! Implements `bargee node resources`, which shows the capacity, reservations and
 //! limits of this device or of a cluster's node.
 
 use crate::api::wire::{NodeResources, NodeWorkload, ResourceCheck};
@@ -51,6 +51,8 @@ fn print_tables(cx: &mut Context, node: &NodeResources) -> Result {
     let totals = vec![
         ["cpus".into(), node.cpus.to_string(), used.bound_cpus.to_string(), used.cpus.to_string()],
         ["memory".into(), bytes(node.memory), bytes(used.memory_reservation), bytes(used.memory)],
+        ["gpus".into(), node.gpus.len().to_string(), used.gpus.to_string(), String::new()],
+        ["storage".into(), bytes(node.storage), bytes(used.storage), String::new()],
     ];
     cx.print_table(["RESOURCE", "CAPACITY", "RESERVED", "LIMITS"], totals)?;
     if node.workloads.is_empty() {
@@ -58,10 +60,10 @@ fn print_tables(cx: &mut Context, node: &NodeResources) -> Result {
     }
     cx.io.println("")?;
     let rows = node.workloads.iter().map(workload_row).collect();
-    cx.print_table(["NAME", "CPUS", "CPUSET", "MEMORY", "RESERVED"], rows)
+    cx.print_table(["NAME", "CPUS", "CPUSET", "MEMORY", "RESERVED", "GPUS", "STORAGE"], rows)
 }
 
-fn workload_row(workload: &NodeWorkload) -> [String; 5] {
+fn workload_row(workload: &NodeWorkload) -> [String; 7] {
     let bound = if workload.bound { " (bound)" } else { "" };
     [
         workload.name.clone(),
@@ -69,5 +71,7 @@ fn workload_row(workload: &NodeWorkload) -> [String; 5] {
         workload.cpuset.as_ref().map(|cpuset| format!("{cpuset}{bound}")).unwrap_or_default(),
         workload.memory.map(bytes).unwrap_or_default(),
         workload.memory_reservation.map(bytes).unwrap_or_default(),
+        workload.gpus.join(","),
+        workload.storage.map(bytes).unwrap_or_default(),
     ]
 }

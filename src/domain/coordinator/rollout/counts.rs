@@ -240,7 +240,9 @@ fn obstacle(
         | Mismatch::Engine
         | Mismatch::HostPort
         | Mismatch::Memory
-        | Mismatch::Cpus => MissingReason::DoesNotFit,
+        | Mismatch::Cpus
+        | Mismatch::Gpus
+        | Mismatch::Storage => MissingReason::DoesNotFit,
     };
     Some(reason.because(mismatch.predicate(1)))
 }

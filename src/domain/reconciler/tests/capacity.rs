@@ -105,6 +105,20 @@ fn rejects_workload_exceeding_capacity_and_reports_amounts() {
 }
 
 #[test]
+fn storage_is_reserved_without_touching_the_container() {
+    let reserving =
+        |name: &str, mib: u64| workload(name, |spec| spec.reservations.storage_bytes = mib << 20);
+    let mut world = World::new();
+    world.apply(&[&reserving("db", 1_000)]);
+    let text = rejection_message(&mut world, &[&reserving("web", 100)]);
+    assert!(text.contains("storage would be 1100Mi"), "{text}");
+    let id = world.container_id("db");
+    world.apply(&[&reserving("db", 900), &reserving("web", 100)]);
+    assert_eq!((world.container_id("db"), world.call_count("limit")), (id, 0));
+    assert_eq!(world.running_count(), 2);
+}
+
+#[test]
 fn reapply_resources_restores_externally_changed_limits() {
     let mut world = World::new();
     world.apply(&[&with_resources("web", |resources| resources.memory_bytes = Some(64 << 20))]);

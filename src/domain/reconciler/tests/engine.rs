@@ -521,6 +521,7 @@ fn late_create_after_name_conflict_is_adopted() {
         store: StoreId::new("0123456789abcdef"),
         node: "node".to_owned(),
         network_owner: None,
+        gpus: Box::default(),
     };
     let late = fake_container("late", labels, ContainerState::Created);
     world.engine.insert(name, late);
@@ -597,6 +598,7 @@ fn foreign_container_using_reserved_name_is_left_alone() {
         store: StoreId::new("other"),
         node: "node".to_owned(),
         network_owner: None,
+        gpus: Box::default(),
     };
     world.engine.insert(&name, fake_container("foreign", labels, ContainerState::Running));
     world.release_responses();

@@ -54,6 +54,7 @@ fn owner_labels(name: &str) -> OwnerLabels {
         store: StoreId::new("0123456789abcdef"),
         node: "node".to_owned(),
         network_owner: None,
+        gpus: Box::default(),
     }
 }
 

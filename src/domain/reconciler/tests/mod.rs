@@ -45,6 +45,7 @@ mod engine_migration;
 mod engine_recovery;
 mod failed_restarts;
 mod field_reports;
+mod gpus;
 mod health;
 mod host_paths;
 mod host_ports;

@@ -51,8 +51,14 @@ impl ClusterSource {
     /// Creates the state of a node that has not received its assignments yet.
     pub fn new(applied: Option<AppliedChange>, capacity: &Capacity) -> Self {
         let cpus = u32::try_from(capacity.cpus.len()).unwrap_or(u32::MAX);
-        let memory_bytes = capacity.memory_bytes;
-        let status = ClusterNodeStatus { applied, cpus, memory_bytes, ..Default::default() };
+        let status = ClusterNodeStatus {
+            applied,
+            cpus,
+            memory_bytes: capacity.memory_bytes,
+            gpus: capacity.gpus.len() as u64,
+            storage_bytes: capacity.storage_bytes,
+            ..Default::default()
+        };
         Self {
             snapshot: None,
             schedule: SyncSchedule::default(),

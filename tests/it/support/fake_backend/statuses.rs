@@ -44,6 +44,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
             generation: 1,
             lacks_manifest: false,
             limits: Default::default(),
+            gpus: Box::default(),
             observed_at: Some(BootInstant(0)),
             is_unresponsive: false,
             id: Some(ContainerId::new(format!("c-{name}"))),

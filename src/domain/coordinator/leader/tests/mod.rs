@@ -131,6 +131,8 @@ impl Cluster {
             engine: Some(EngineKind::Docker),
             cpus: 4,
             memory_bytes: 1 << 30,
+            gpus: 2,
+            storage_bytes: 1 << 30,
             ..NodeReport::default()
         });
         edit(&mut report);

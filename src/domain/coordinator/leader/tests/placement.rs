@@ -76,6 +76,8 @@ fn each_filter_rejects_a_new_placement() {
             Mismatch::Cpus,
         ),
         ("resources: {cpus: 4}", "resources: {cpus: 5}", Mismatch::Cpus),
+        ("resources: {gpus: 2}", "resources: {gpus: 1}", Mismatch::Gpus),
+        ("resources: {storage: 1Gi}", "resources: {storage: 1Mi}", Mismatch::Storage),
     ];
     for (fitting, excessive, mismatch) in cases {
         let mut cluster = Cluster::new(&["a"]);

@@ -153,6 +153,7 @@ fn node_report_counts_the_resources_of_other_sources() {
     world.request_action("stopped", WorkloadAction::Stop);
     let report = world.node_report();
     assert_eq!((report.cpus, report.memory_bytes), (64, 1 << 30));
-    let expected = Allocation { memory_bytes: 200, bound_cpus_milli: 0, ports: vec![tcp_port(81)] };
+    let expected =
+        Allocation { memory_bytes: 200, ports: vec![tcp_port(81)], ..Allocation::default() };
     assert_eq!(report.other_sources, expected);
 }

@@ -183,6 +183,7 @@ pub fn orphan(phase: ContainerState) -> (String, FakeContainer) {
         store: StoreId::new("0123456789abcdef"),
         node: "node".to_owned(),
         network_owner: None,
+        gpus: Box::default(),
     };
     (name.to_owned(), fake_container("orphan", labels, phase))
 }

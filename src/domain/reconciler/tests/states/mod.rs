@@ -45,6 +45,7 @@ const RUNNING: &[Row] = &[
     (ALWAYS, "stopped while a dependency is updated", stopped_for_dependency_update),
     (ALL, "an old workload still has its name", waiting_for_old_workload),
     (ALL, "another workload still has its host port", waiting_for_host_port),
+    (ALL, "another workload still has its GPU", waiting_for_gpu),
     (ALL, "its container belongs to another store", blocked_by_foreign_container),
     (ALL, "the engine was replaced", |p| on_lost_engine(p, false)),
     (ALL, "the engine was replaced; it has named volumes", |p| on_lost_engine(p, true)),

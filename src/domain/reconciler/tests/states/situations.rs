@@ -197,6 +197,16 @@ pub(super) fn waiting_for_host_port(policy: RestartPolicy) -> World {
     world
 }
 
+pub(super) fn waiting_for_gpu(policy: RestartPolicy) -> World {
+    let reserve = |spec: &mut Spec| spec.reservations.gpus = 2;
+    let mut world = World::new();
+    world.engine.ignores_sigterm.push("old");
+    world.apply(&[&workload("old", reserve)]);
+    world.request_action("old", WorkloadAction::Remove);
+    world.apply(&[&base_manifest(policy, reserve)]);
+    world
+}
+
 pub(super) fn blocked_by_foreign_container(policy: RestartPolicy) -> World {
     let mut world = running(policy);
     for container in world.engine.all_mut() {

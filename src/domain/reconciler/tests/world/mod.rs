@@ -168,7 +168,12 @@ pub fn initial_state(boot: &str, store: &Store) -> InitialState {
         engine_recovery: None,
         store: StoreId::new("0123456789abcdef"),
         store_complete: store.durable.is_complete,
-        capacity: Capacity { cpus: (0..64).collect(), memory_bytes: 1 << 30 },
+        capacity: Capacity {
+            cpus: (0..64).collect(),
+            memory_bytes: 1 << 30,
+            gpus: vec!["a/gpu=0".to_owned(), "a/gpu=1".to_owned()],
+            storage_bytes: 1 << 30,
+        },
         known_engine: store.durable.engine.clone(),
         known_engine_kind: store.durable.engine_name,
         boot: BootId::new(boot),
