@@ -64,6 +64,10 @@ pub const DEPLOY_OUTPUT_MS: u64 = 2 * FAILED_OUTPUT_MS;
 pub const DEPLOY_WAIT_MS: u64 = 120_000;
 /// Default percentage of the device's memory and storage that all workloads together may reserve.
 pub const RESERVABLE_PERCENT: u64 = 80;
+/// Time for which `bargee node resources --fix` waits until no difference is left.
+pub const FIX_WAIT_MS: u64 = 15_000;
+/// Interval at which `bargee node resources --fix` checks for the remaining differences.
+pub const FIX_POLL_MS: u64 = 250;
 /// Interval at which `bargee set` checks whether the container has its new limits.
 pub const SET_POLL_MS: u64 = 50;
 /// Initial interval at which the CLI polls a task, which is an asynchronous API operation. The

@@ -3,7 +3,7 @@
 use crate::api::wire::{List, Pool, ResourceCheck};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
-use crate::cli::output::resources::print_checks;
+use crate::cli::output::resources::{print_checks, verify_fix};
 use crate::cli::text::bytes;
 use crate::domain::ids::DnsLabel;
 
@@ -33,13 +33,16 @@ pub(crate) enum Command {
 impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let Self::Resources { pool, fix } = self else { return list(cx) };
+        let path = format!("/v1/cluster/pools/{pool}/resources");
         let checks: List<ResourceCheck> = cx
-            .check_or_fix(&format!("/v1/cluster/pools/{pool}/resources"), fix)
+            .check_or_fix(&path, fix)
             .map_err(|error| error.with_not_found_hint("run `bargee pool ls` to list pools"))?;
         if cx.format.is_structured() {
-            return cx.print_data(&checks);
+            cx.print_data(&checks)?;
+        } else {
+            print_checks(cx.io, &checks.items)?;
         }
-        print_checks(cx.io, &checks.items)
+        verify_fix(&checks.items, || Ok(cx.get::<List<ResourceCheck>>(&path)?.items))
     }
 }
 

@@ -23,6 +23,21 @@ fn status_of_a_healthy_agent() {
 }
 
 #[test]
+fn resources_fix_fails_while_a_difference_remains() {
+    let web = view("shop", "web", WEB);
+    let uid = web.uid.clone();
+    let server = serve(FakeBackend::new().with([web]));
+    server.fake.set(|state| state.damaged_rows = vec![uid]);
+    let exit = |command: &str| Terminal::of(&server).run(command).exit;
+    assert_eq!(exit("node resources"), 0);
+    assert_eq!((exit("node resources --fix"), exit("node resources --fix -o json")), (1, 1));
+
+    let terminal =
+        Terminal::of(&server).on_sleep(|_| server.fake.set(|state| state.damaged_rows.clear()));
+    assert_eq!(terminal.run("node resources --fix").exit, 0);
+}
+
+#[test]
 fn status_of_a_degraded_agent() {
     let outdated = WorkloadStatus { generation: 2, ..view("shop", "web", WEB) };
     let server = serve(FakeBackend::new().with([outdated]));

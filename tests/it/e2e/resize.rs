@@ -165,7 +165,7 @@ fn externally_changed_limits_are_reported_and_fixed() {
     );
     let output = agent.run(&["node", "resources", "--fix"]);
     assert!(output.code == 0 && output.err.contains(text), "{output:?}");
-    until("the limit to be restored", || (memory_limit_mib(&agent) == 64).then_some(()));
+    assert_eq!(memory_limit_mib(&agent), 64);
     assert_eq!(node_resources(&agent).differences, [""; 0]);
 }
 

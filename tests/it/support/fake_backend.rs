@@ -77,6 +77,8 @@ pub struct FakeState {
     pub applied_manifests: Vec<Arc<WorkloadManifest>>,
     /// The manifest history to return for any workload, as shown by `bargee history`.
     pub history: Vec<HistoryEntry>,
+    /// The workloads whose rows in the store are damaged.
+    pub damaged_rows: Vec<Uid>,
     /// The manifest files and options of every `apply` call that the fake backend received.
     pub applied: Vec<(Vec<ManifestFile>, ApplyOptions)>,
     /// The arguments of every request to run a one-off job (`bargee run`). The fake backend answers
@@ -461,7 +463,7 @@ impl Commands for FakeBackend {
     }
 
     fn find_damaged_rows(&self) -> Result<Vec<Uid>, BackendError> {
-        Ok(Vec::new())
+        Ok(self.state.lock().damaged_rows.clone())
     }
 
     fn history(&self, _: &Uid) -> BackendResult<Vec<HistoryEntry>> {

@@ -39,7 +39,9 @@ Without NODE, shows this device. Also reports containers whose limits differ fro
 and damaged workload records in the store.
 
 With NODE, shows what cluster workloads and workloads from other sources reserve on that node. \
-Also reports differences between the node's allocation, assignments and containers.";
+Also reports differences between the node's allocation, assignments and containers.
+
+With --fix, exits with 1 if a difference remains.";
 
 /// Manage the cluster's nodes, and show this device's resources
 #[derive(clap::Subcommand)]

@@ -5,30 +5,36 @@ use crate::api::wire::{NodeResources, NodeWorkload, ResourceCheck};
 use crate::cli::client::ApiError;
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Result};
-use crate::cli::output::resources::print_checks;
+use crate::cli::output::resources::{not_fixed, print_checks, verify_fix};
 use crate::cli::text::bytes;
 use crate::cli::wait::Blocker;
 use crate::domain::ids::NodeName;
+use crate::limits;
+
+const LOCAL_PATH: &str = "/v1/node/resources";
 
 pub(super) fn show_node(cx: &mut Context, node: &NodeName, fix: bool) -> Result {
-    let check: ResourceCheck =
-        cx.check_or_fix(&format!("/v1/cluster/nodes/{node}/resources"), fix)?;
+    let path = format!("/v1/cluster/nodes/{node}/resources");
+    let checks: [ResourceCheck; 1] = [cx.check_or_fix(&path, fix)?];
     if cx.format.is_structured() {
-        return cx.print_data(&check);
+        cx.print_data(&checks[0])?;
+    } else {
+        print_checks(cx.io, &checks)?;
     }
-    print_checks(cx.io, &[check])
+    verify_fix(&checks, || Ok(vec![cx.get(&path)?]))
 }
 
 pub(super) fn show_local(cx: &mut Context, fix: bool) -> Result {
-    let node: NodeResources =
-        cx.check_or_fix("/v1/node/resources", fix).map_err(|error| match error {
-            // An agent that has only the coordinator role has no resources of its own.
-            ApiError::Rejected(409, _) => CliError::from(error)
-                .with_hint("run `bargee node resources NODE` for a cluster's node"),
-            error => error.into(),
-        })?;
+    let node: NodeResources = cx.check_or_fix(LOCAL_PATH, fix).map_err(|error| match error {
+        // An agent that has only the coordinator role has no resources of its own.
+        ApiError::Rejected(409, _) => {
+            CliError::from(error).with_hint("run `bargee node resources NODE` for a cluster's node")
+        }
+        error => error.into(),
+    })?;
     if cx.format.is_structured() {
-        return cx.print_data(&node);
+        cx.print_data(&node)?;
+        return if fix { wait_for_fix(cx, node.differences) } else { Ok(()) };
     }
     print_tables(cx, &node)?;
     for difference in &node.differences {
@@ -40,8 +46,24 @@ pub(super) fn show_local(cx: &mut Context, fix: bool) -> Result {
             cx.io.warn(&format!("container limits may be out of date: {}", blocker.reason()));
         }
         None if node.differences.is_empty() => {}
-        None if fix => cx.io.note("the agent is fixing these differences"),
+        None if fix => {
+            wait_for_fix(cx, node.differences)?;
+            cx.io.note("the agent has fixed these differences");
+        }
         None => cx.io.note("hint: run `bargee node resources --fix` to fix these differences"),
+    }
+    Ok(())
+}
+
+/// Waits until the device reports no differences, because the agent fixes them after it responds.
+fn wait_for_fix(cx: &mut Context, mut differences: Vec<String>) -> Result {
+    let deadline_ms = cx.io.clock.now_ms() + limits::FIX_WAIT_MS;
+    while !differences.is_empty() {
+        if cx.io.clock.now_ms() >= deadline_ms {
+            return Err(not_fixed(&differences));
+        }
+        cx.io.clock.sleep_ms(limits::FIX_POLL_MS);
+        differences = cx.get::<NodeResources>(LOCAL_PATH)?.differences;
     }
     Ok(())
 }
