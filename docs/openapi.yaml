@@ -5004,6 +5004,7 @@ components:
         - `ControllerUnavailable`: The ioFog Controller is unreachable, is not trusted, or sends unusable responses.
         - `ControllerUnauthorized`: The ioFog Controller rejects the node's credential.
         - `MicroservicesRejected`: Some of the ioFog Controller's microservices are invalid or conflict with other workloads.
+        - `LocalApiUnavailable`: The local API for ioFog microservices cannot be served, usually because its port is taken.
         - `Draining`: The agent is stopping all workloads before it exits.
       type: string
       enum:
@@ -5032,6 +5033,7 @@ components:
         - ControllerUnavailable
         - ControllerUnauthorized
         - MicroservicesRejected
+        - LocalApiUnavailable
         - Draining
     ConfirmedChange:
       description: An instance that a node starts, replaces or removes after a confirmation.

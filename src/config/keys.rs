@@ -72,7 +72,7 @@ pub(super) const ALERTS: Schema =
     Schema { path: "alerts", keys: &["url", "urlFile", "tokenFile", "caFile"] };
 
 pub(super) const CONTROLLER: Schema =
-    Schema { path: "controller", keys: &["rebootCommand", "remoteExec"] };
+    Schema { path: "controller", keys: &["localApiPort", "rebootCommand", "remoteExec"] };
 
 /// The environment variables that only the CLI reads.
 pub(super) const CLI_VARIABLES: [&str; 4] =
@@ -120,7 +120,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 62] = [
+pub(super) const KEYS: [&Key; 63] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -164,6 +164,7 @@ pub(super) const KEYS: [&Key; 62] = [
     &key("alerts.tokenFile", "BARGEE_ALERTS_TOKEN_FILE", ""),
     &key("alerts.caFile", "BARGEE_ALERTS_CA_FILE", ""),
     &key("debug", "BARGEE_DEBUG", ""),
+    &key("controller.localApiPort", "BARGEE_CONTROLLER_LOCAL_API_PORT", ""),
     &key("controller.rebootCommand", "BARGEE_CONTROLLER_REBOOT_COMMAND", ""),
     &key("controller.remoteExec", "BARGEE_CONTROLLER_REMOTE_EXEC", ""),
     &key("cluster.store", "BARGEE_CLUSTER_STORE", ""),

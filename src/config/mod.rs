@@ -14,7 +14,8 @@ use std::time::Duration;
 use log::LevelFilter;
 
 use crate::limits::{
-    AGENT_LOG_BYTES, BODY_BYTES, IMAGE_GC_HIGH_PERCENT, IMAGE_GC_LOW_PERCENT, WORKERS,
+    AGENT_LOG_BYTES, BODY_BYTES, IMAGE_GC_HIGH_PERCENT, IMAGE_GC_LOW_PERCENT, LOCAL_API_PORT,
+    WORKERS,
 };
 
 use crate::util::duration::format_ms;
@@ -57,6 +58,7 @@ const DEFAULT_PATH: &str = "/etc/bargee/config.yaml";
 
 /// The key of the command that reboots the device, which the configuration file may give as a list.
 const REBOOT_COMMAND_KEY: &str = "controller.rebootCommand";
+const LOCAL_API_PORT_KEY: &str = "controller.localApiPort";
 
 /// The file with the settings that the installers choose. The configuration file overrides it.
 const INSTALLER_DEFAULTS_PATH: &str = "/etc/bargee/defaults.yaml";
@@ -129,6 +131,8 @@ pub struct Config {
     pub telemetry: TelemetryConfig,
     /// The settings of the alert webhook.
     pub alerts: AlertsConfig,
+    /// The port of the local API for ioFog microservices, or `None` if that API is turned off.
+    pub local_api_port: Setting<Option<u16>>,
     /// The program that reboots the device at an ioFog Controller's request, followed by its
     /// arguments. Empty if such requests are ignored.
     pub reboot_command: Setting<Vec<String>>,
@@ -320,6 +324,7 @@ impl Config {
         entries.extend(self.alerts.entries());
         entries.extend([
             telemetry.debug.entry("debug", bool::to_string),
+            self.local_api_port.entry(LOCAL_API_PORT_KEY, |port| or_none(port.as_slice())),
             self.reboot_command
                 .entry(REBOOT_COMMAND_KEY, |words| engine_recovery::format_command(words)),
             self.controller_remote_exec.entry("controller.remoteExec", bool::to_string),
@@ -516,6 +521,9 @@ impl ConfigBuilder {
             image_gc_low_percent,
             telemetry: self.telemetry(),
             alerts: self.alerts(),
+            local_api_port: self.resolve(LOCAL_API_PORT_KEY, Some(LOCAL_API_PORT), |text| {
+                values::optional(text, values::local_api_port)
+            }),
             reboot_command: self.resolve(REBOOT_COMMAND_KEY, Vec::new(), |text| {
                 let command = engine_recovery::parse_command(text, r#"["systemctl", "reboot"]"#)?;
                 if !command.is_empty() {

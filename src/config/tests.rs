@@ -87,6 +87,7 @@ fn empty_config_uses_defaults() {
             "alerts.tokenFile=none",
             "alerts.caFile=none",
             "debug=false",
+            "controller.localApiPort=54321",
             "controller.rebootCommand=none",
             "controller.remoteExec=true",
             "cluster.store=none",
@@ -128,7 +129,8 @@ fn every_key_is_read_from_the_file() {
                 cluster: {store: 'etcds://e:1', prefix: /p, roles: [coordinator, node], \
                 listen: '[::]:2', advertise: 'a.b:1', joinTokenFile: none, remoteExec: false, \
                 streamDrainTimeout: 1m, credentialsFile: /u, caFile: /ca, certFile: /c, \
-                keyFile: /k}\ncontroller: {rebootCommand: [reboot, -f], remoteExec: false}\n\
+                keyFile: /k}\ncontroller: {localApiPort: none, \
+                rebootCommand: [reboot, -f], remoteExec: false}\n\
                 alerts: {url: 'https://u:secret@h:8/secret?secret', urlFile: none, \
                 tokenFile: /t, caFile: /ca}\n\
                 images: {download: agent, maxDownloadRate: 2Mi/s, deltas: never, \
@@ -185,6 +187,7 @@ fn every_key_is_read_from_the_file() {
             "alerts.tokenFile=/t",
             "alerts.caFile=/ca",
             "debug=true",
+            "controller.localApiPort=none",
             r#"controller.rebootCommand=["reboot","-f"]"#,
             "controller.remoteExec=false",
             "cluster.store=etcds://e:1",
@@ -296,7 +299,7 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "engineUrl" => "unix:///x",
         "engineRecovery.command" | "controller.rebootCommand" => r#"["x"]"#,
         "engineRecovery.minInterval" => "1m",
-        "workers" => "7",
+        "workers" | "controller.localApiPort" => "7",
         "log.level" => "warn",
         "log.maxSize" => "32Ki",
         "log.reconcileEvery" => "1",

@@ -12,6 +12,7 @@ use crate::limits::{
     WORKERS_MAX,
 };
 use crate::util::duration;
+use crate::util::feature::Feature;
 use crate::util::size::{format_size, size};
 use crate::util::text::{join_limited, must_be, number_in, quoted};
 
@@ -81,6 +82,13 @@ pub fn socket(text: &str) -> Result<PathBuf, String> {
             "the path is {len} bytes long; a socket path can be at most {SOCKET_PATH_BYTES}"
         )),
     }
+}
+
+/// Parses the port of the local API for ioFog microservices.
+pub fn local_api_port(text: &str) -> Result<u16, String> {
+    Feature::Iofog.require()?;
+    let port = text.parse().ok().filter(|port| *port != 0);
+    port.ok_or_else(|| "must be a port from 1 to 65535, or none".to_owned())
 }
 
 /// Parses the `workers` setting, the maximum number of concurrent container engine operations.

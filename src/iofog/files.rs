@@ -90,15 +90,15 @@ impl ControllerFiles {
         self.write(STATE_FILE, state)
     }
 
-    /// Atomically replaces the files in `dir`, a directory that containers mount. Writes nothing if
-    /// the files are unchanged.
+    /// Atomically replaces the files in `dir`, a directory that containers mount. Writes nothing
+    /// and returns false if the files are unchanged.
     pub fn write_mounted(
         &self,
         dir: &Path,
         files: &BTreeMap<String, Vec<u8>>,
-    ) -> Result<(), String> {
+    ) -> Result<bool, String> {
         let written = self.create_dir().and_then(|()| projected_dir::write_files(dir, files));
-        written.map(drop).map_err(|error| failure("write", dir, error))
+        written.map_err(|error| failure("write", dir, error))
     }
 
     /// Lists the volume mount and configuration directories that exist on disk, and the leftovers

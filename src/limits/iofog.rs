@@ -1,4 +1,4 @@
-//! Intervals and bounds of the synchronization with an ioFog Controller.
+//! Intervals and bounds of the synchronization with an ioFog Controller, and of the local API.
 
 /// How often the agent asks the Controller for changes, until the Controller sets an interval.
 pub const IOFOG_POLL_INTERVAL_MS: u64 = 20_000;
@@ -38,6 +38,22 @@ pub const IOFOG_REPORT_ITEMS_BYTES: usize = 12 << 10;
 pub const IOFOG_REPORT_TEXT_BYTES: usize = 512;
 /// Maximum number of logs and exec sessions that the ioFog Controller can have open.
 pub const IOFOG_MAX_SESSIONS: usize = 8;
+
+/// The port of the local API for microservices, on which ioFog's SDKs expect it.
+pub const LOCAL_API_PORT: u16 = 54_321;
+/// Maximum number of connections from all microservices to the local API.
+pub const LOCAL_API_CONNECTIONS: usize = 512;
+/// Maximum number of connections to the local API whose container is not known yet.
+pub const LOCAL_API_UNIDENTIFIED_CONNECTIONS: usize = 128;
+/// Maximum number of connections to the local API from one microservice, and of unidentified
+/// connections from one address.
+pub const LOCAL_API_CONNECTIONS_PER_CLIENT: usize = 16;
+/// How long a connection to the local API waits for the agent to learn the PID of a new container.
+pub const LOCAL_API_IDENTIFY_MS: u64 = 30_000;
+/// The time between the attempts to find the container of a connection to the local API.
+pub const LOCAL_API_IDENTIFY_POLL_MS: u64 = 200;
+/// How much of a request body the local API keeps, and the maximum size of a WebSocket message.
+pub const LOCAL_API_MESSAGE_BYTES: usize = 1_024;
 
 const _: () = assert!(IOFOG_MAX_SESSIONS < super::MAX_STREAMS, "leave streams for other clients");
 const _: () = assert!(

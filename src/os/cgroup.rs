@@ -15,8 +15,8 @@ use crate::limits::STATS_KEPT_OPEN;
 mod layout;
 pub mod limited;
 
-pub use layout::is_in_container;
 use layout::{Mount, UsageFiles};
+pub use layout::{container_processes, is_in_container};
 
 /// The resource usage of one container. A value that is unreadable or not yet known is `None`.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]

@@ -1,9 +1,11 @@
-//! Opens TCP listening sockets, and sets the options of API connections.
+//! Opens TCP listening sockets, and sets the options and checks the origin of API connections.
 
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::{AsFd, AsRawFd};
+use std::path::Path;
 
+use nix::ifaddrs::getifaddrs;
 use nix::sys::socket::{
     self, AddressFamily, Backlog, SockFlag, SockType, SockaddrStorage, setsockopt, sockopt,
 };
@@ -35,6 +37,24 @@ pub fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 pub fn listen_on_all_interfaces(port: u16) -> io::Result<TcpListener> {
     listen((Ipv6Addr::UNSPECIFIED, port).into())
         .or_else(|_| listen((Ipv4Addr::UNSPECIFIED, port).into()))
+}
+
+/// Returns true if the route to the IPv4 address `peer` leaves through a physical network
+/// interface. False does not prove that the peer is local: it may be behind a VPN or a bridge.
+pub fn is_from_other_machine(peer: SocketAddr) -> bool {
+    let interface = || {
+        // Connecting a UDP socket sends nothing, but chooses the source address of the route.
+        let probe = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
+        probe.connect(peer).ok()?;
+        let source = probe.local_addr().ok().filter(|source| source.ip() != peer.ip())?.ip();
+        getifaddrs().ok()?.find(|interface| {
+            let address = interface.address.as_ref().and_then(SockaddrStorage::as_sockaddr_in);
+            address.is_some_and(|address| address.ip() == source)
+        })
+    };
+    interface().is_some_and(|interface| {
+        Path::new("/sys/class/net").join(interface.interface_name).join("device").exists()
+    })
 }
 
 /// Turns off the Nagle delay, so that keystrokes are sent at once, and turns on keepalive, to

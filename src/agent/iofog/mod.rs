@@ -8,6 +8,7 @@
 mod cleanup;
 mod commands;
 mod host;
+mod local_api;
 mod sessions;
 mod sync;
 
@@ -18,6 +19,7 @@ use std::time::Duration;
 use crossbeam_channel::{Receiver, Sender, TryRecvError, bounded};
 use parking_lot::{Mutex, MutexGuard};
 
+use self::local_api::LocalApi;
 use self::sessions::OwnApi;
 use super::stats::usage::UsageSamples;
 use super::{AgentContext, now};
@@ -32,6 +34,7 @@ use crate::domain::status::{
 use crate::domain::time::BootInstant;
 use crate::iofog::{self, ControllerFiles, Identity, ProvisionError};
 use crate::limits;
+use crate::manifest::iofog::CONFIG_DIR;
 use crate::os::clock;
 
 /// The agent's connection to an ioFog Controller. Runs no synchronization thread until the node is
@@ -41,6 +44,7 @@ pub struct ControllerLink {
     usage_samples: UsageSamples,
     files: ControllerFiles,
     reboot_command: Vec<String>,
+    local_api_port: Option<u16>,
     own_api: OwnApi,
     agent_started_at: BootInstant,
     /// Locked during provisioning and deprovisioning, so that only one of them runs at a time.
@@ -58,6 +62,8 @@ struct LinkState {
     sequence: u64,
     /// Dropping this sender stops the thread that synchronizes with the ioFog Controller.
     stop: Option<Sender<()>>,
+    /// The API for microservices, which runs while the node is provisioned.
+    local_api: Option<LocalApi>,
 }
 
 impl ControllerLink {
@@ -72,6 +78,7 @@ impl ControllerLink {
             usage_samples,
             files: ControllerFiles::new(&config.data_dir.value),
             reboot_command: config.reboot_command.value.clone(),
+            local_api_port: config.local_api_port.value,
             own_api: OwnApi { streams, remote_exec: config.controller_remote_exec.value },
             agent_started_at: now().instant,
             request_lock: Mutex::default(),
@@ -90,6 +97,7 @@ impl ControllerLink {
                 self.restart_thread(&mut state);
             }
             Err(message) => {
+                self.start_local_api(&mut self.state.lock());
                 let reason = ControllerErrorReason::Unauthorized;
                 let state = ControllerState::Failed(ControllerError { reason, message });
                 let connection =
@@ -192,6 +200,10 @@ impl ControllerLink {
     fn restart_thread(self: &Arc<Self>, state: &mut LinkState) {
         let (sender, stop) = bounded(0);
         state.stop = Some(sender);
+        match state.identity {
+            Some(_) => self.start_local_api(state),
+            None => state.local_api = None,
+        }
         let link = Arc::clone(self);
         let spawned = match state.identity.clone() {
             Some(identity) => {
@@ -217,6 +229,14 @@ impl ControllerLink {
             log::error!(
                 "failed to start the thread for the ioFog Controller: {error}; restart the agent"
             );
+        }
+    }
+
+    /// Starts the API for microservices, unless it is running or turned off.
+    fn start_local_api(&self, state: &mut LinkState) {
+        if let (None, Some(port)) = (&state.local_api, self.local_api_port) {
+            let config_dir = self.files.dir().join(CONFIG_DIR);
+            state.local_api = Some(LocalApi::start(&self.context, config_dir, port));
         }
     }
 

@@ -10,7 +10,7 @@ use super::host::HostSampler;
 use super::sessions::SessionThreads;
 use super::{ControllerLink, LinkState, cleanup, commands};
 use crate::agent::now;
-use crate::domain::ids::Source;
+use crate::domain::ids::{Source, Uid};
 use crate::domain::iofog::{
     ControllerDefinitions, ControllerSync, InvalidItem, NodeSnapshot, SyncEffect, SyncEvent,
     WorkloadSample,
@@ -208,8 +208,15 @@ impl SyncThread<'_> {
         let mut has_failed = false;
         for (dir, contents) in &directories {
             // Lock for one directory at a time, so that deprovisioning need not wait for all.
-            let _state = link.lock_unless_stopped(self.stop)?;
-            let Err(error) = files.write_mounted(dir, contents) else { continue };
+            let state = link.lock_unless_stopped(self.stop)?;
+            let written = files.write_mounted(dir, contents);
+            if written == Ok(true)
+                && let Some(local_api) = &state.local_api
+                && let Ok(uid) = dir.strip_prefix(files.dir().join(CONFIG_DIR))
+            {
+                local_api.signal_change(&Uid::new(uid.to_string_lossy()));
+            }
+            let Err(error) = written else { continue };
             let message = format!("{error}; the agent keeps retrying");
             for microservice in snapshot.workloads.values_mut() {
                 if microservice.manifest.as_ref().is_ok_and(|one| cleanup::mounts(one, dir)) {
@@ -230,6 +237,9 @@ impl SyncThread<'_> {
         definitions.microservices.values_mut().for_each(|one| one.rebuild = false);
         self.unwritten = has_failed.then_some(definitions);
         let mut state = link.lock_unless_stopped(self.stop)?;
+        if let Some(local_api) = &state.local_api {
+            local_api.retain(|uid| snapshot.workloads.contains_key(uid));
+        }
         self.progress = Progress::Storing(link.send_snapshot(&mut state, snapshot));
         Some(())
     }

@@ -89,7 +89,7 @@ pub fn trigger(event: &Event) -> &'static str {
         | Event::HeartbeatRenewed(_)
         | Event::ClusterConnection(_)
         | Event::ClusterJoin(_) => "cluster",
-        Event::Managed(_) | Event::ControllerConnection(_) => "iofog",
+        Event::Managed(_) | Event::ControllerConnection(_) | Event::LocalApiProblem(_) => "iofog",
         Event::Identity { .. } | Event::Migration(_) | Event::EngineRecoveryDone(..) => "engine",
         Event::ProcessGone(..) => "lost-process",
         Event::MountsChecked(_) => "mounts",

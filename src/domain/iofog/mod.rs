@@ -5,6 +5,7 @@
 //! requests, and converts the [`ControllerDefinitions`] that it emits into workloads.
 
 mod definitions;
+pub mod local_api;
 mod poller;
 mod protocol;
 mod report;

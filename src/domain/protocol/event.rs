@@ -127,6 +127,9 @@ pub enum Event {
     /// The state of the node's connection to its ioFog Controller has changed. `None` means that
     /// the node is not provisioned with one.
     ControllerConnection(Option<ControllerConnection>),
+    /// Why the local API for ioFog microservices cannot be served. `None` means that it is served,
+    /// or is no longer needed.
+    LocalApiProblem(Option<String>),
 }
 
 impl Event {

@@ -293,6 +293,7 @@ impl Reconciler {
             Event::ClusterJoin(status) => ClusterSource::on_join(cx, status),
             Event::Managed(snapshot) => self.sources.managed.on_snapshot(snapshot),
             Event::ControllerConnection(state) => self.sources.managed.on_connection(cx, state),
+            Event::LocalApiProblem(problem) => self.sources.managed.on_local_api(cx, problem),
         }
         self.process_expired_deadlines();
         self.advance_downloads();

@@ -62,6 +62,8 @@ pub enum ConditionType {
     ControllerUnauthorized,
     /// Some of the ioFog Controller's microservices are invalid or conflict with other workloads.
     MicroservicesRejected,
+    /// The local API for ioFog microservices cannot be served, usually because its port is taken.
+    LocalApiUnavailable,
     /// The agent is stopping all workloads before it exits.
     Draining,
 }

@@ -30,6 +30,8 @@ use volume_mounts::VolumeMounts;
 
 /// The subdirectory that holds one directory per microservice, each with its `config.json`.
 pub const CONFIG_DIR: &str = "config";
+/// The name of the file that holds a microservice's configuration.
+pub const CONFIG_FILE: &str = "config.json";
 /// The subdirectory that holds one directory per volume mount.
 pub const MOUNTS_DIR: &str = "mounts";
 
@@ -118,7 +120,7 @@ fn config_files(config: &Value) -> Files {
         Value::String(_) | Value::Null => "{}".to_owned(),
         other => other.to_string(),
     };
-    Files::from([("config.json".to_owned(), text.into_bytes())])
+    Files::from([(CONFIG_FILE.to_owned(), text.into_bytes())])
 }
 
 fn item(

@@ -95,6 +95,20 @@ pub fn is_in_container(proc: &Path, pid: u32, id: &str) -> bool {
     })
 }
 
+/// Returns the processes of container `id`, starting with its main process `pid`. Whole cgroup
+/// paths are compared, because a user with a delegated cgroup can name a child after the container.
+pub fn container_processes(proc: &Path, pid: u32, id: &str) -> impl Iterator<Item = u32> {
+    let cgroup_of = move |pid: u32| {
+        let groups = fs::read_to_string(proc.join(pid.to_string()).join("cgroup")).ok()?;
+        groups.lines().find_map(|line| container_prefix(line, id)).map(str::to_owned)
+    };
+    let own = cgroup_of(pid);
+    let entries = fs::read_dir(proc).into_iter().flatten().flatten();
+    let all = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    let all = [pid].into_iter().chain(all.filter(move |other| *other != pid));
+    all.filter(move |other| own.is_some() && cgroup_of(*other) == own)
+}
+
 /// Returns whether all threads of process `pid` have exited. A process also shows as a zombie when
 /// only its main thread has exited, so the threads are counted too.
 pub fn has_exited(proc: &Path, pid: u32) -> bool {

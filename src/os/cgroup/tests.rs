@@ -306,3 +306,15 @@ fn reads_the_tighter_limits_of_a_crun_scope_and_its_container() {
     host.write(&format!("sys{scope}/cpu.max"), "102400000 100000");
     assert_eq!(read().cpus_milli, None);
 }
+
+#[test]
+fn cgroup_that_is_only_named_after_a_container_is_not_part_of_it() {
+    let host = FakeHost::new(&[]);
+    let paths = ["/docker/abc/init", "/docker/abc", "/user.slice/docker/abc", "/docker/def"];
+    for (pid, path) in (1..).zip(paths) {
+        host.write(&format!("proc/{pid}/cgroup"), &format!("0::{path}\n"));
+    }
+    let proc = host.dir.path().join("proc");
+    let processes = |pid| container_processes(&proc, pid, "abc").collect::<Vec<_>>();
+    assert_eq!((processes(2), processes(4)), (vec![2, 1], vec![]));
+}

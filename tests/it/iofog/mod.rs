@@ -9,6 +9,7 @@ mod controller;
 mod fake;
 mod faults;
 mod lifecycle;
+mod local_api;
 mod proxy;
 mod recordings;
 mod sessions;

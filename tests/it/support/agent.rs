@@ -306,6 +306,7 @@ impl Agent {
             ("BARGEE_ENGINE", self.engine.to_owned()),
             ("BARGEE_ENGINE_URL", self.url.clone()),
             (super::NO_IMAGE_GC.0, super::NO_IMAGE_GC.1.to_owned()),
+            (super::NO_LOCAL_API.0, super::NO_LOCAL_API.1.to_owned()),
             ("BARGEE_DATA_DIR", self.data_dir().display().to_string()),
             ("BARGEE_API_SOCKET", self.temp_dir.path().join("api.sock").display().to_string()),
             ("BARGEE_LOG_LEVEL", "debug".to_owned()),

@@ -214,7 +214,7 @@ impl Device {
         // Whether the agent warns about a slow main loop would depend on the load of the machine.
         let periods = Timing { slow_event: timing::NEVER, ..self.timing };
         super::clear_settings(&mut command)
-            .envs([super::NO_IMAGE_GC])
+            .envs([super::NO_IMAGE_GC, super::NO_LOCAL_API])
             .env("BARGEE_NODE", "device")
             .env("BARGEE_ENGINE_URL", self.engine.url())
             .env("BARGEE_DATA_DIR", self.path("data"))

@@ -126,6 +126,9 @@ pub fn close_listener(listener: impl AsRawFd) {
 /// host's disk is.
 pub const NO_IMAGE_GC: (&str, &str) = ("BARGEE_IMAGE_GC_HIGH_THRESHOLD_PERCENT", "100");
 
+/// The setting that turns off ioFog's local API, whose port the agents of all tests would share.
+pub const NO_LOCAL_API: (&str, &str) = ("BARGEE_CONTROLLER_LOCAL_API_PORT", "none");
+
 /// Keeps `command` from inheriting `BARGEE_*` variables, which the agent would read as settings.
 pub fn clear_settings(command: &mut Command) -> &mut Command {
     command.env_clear().envs(std::env::vars().filter(|(name, _)| !name.starts_with("BARGEE_")))

@@ -91,6 +91,13 @@ impl ManagedSource {
         cx.set_condition(kind, message);
     }
 
+    /// Sets or clears the condition that says why the local API cannot be served.
+    pub fn on_local_api(&self, cx: &mut Cx, problem: Option<String>) {
+        let text = problem.map(|cause| format!("microservices cannot use the local API: {cause}"));
+        let resolved = "the local API for microservices no longer fails";
+        update_condition(cx, ConditionType::LocalApiUnavailable, text, resolved);
+    }
+
     pub(super) fn request_sync(&mut self) {
         self.schedule.request();
     }
