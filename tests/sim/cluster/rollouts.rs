@@ -405,3 +405,10 @@ fn releases_stay_whole_and_bad_ones_stop_at_the_first_batch() {
     println!("{steps} steps, up to seed {seed}");
     assert_eq!(failed, [0; 0], "to replay: BARGEE_SIM_SEED=N cargo test --test sim releases_stay");
 }
+
+/// In this run, an undo would bring back a pruned workload whose history the store has lost.
+#[test]
+fn undo_restores_no_failed_version_of_a_pruned_workload() {
+    let scenario = Scenario { has_batch: false, may_lose_data: false, ..Scenario::new(56) };
+    Cluster::new(scenario).simulate_rollouts();
+}

@@ -165,7 +165,7 @@ fn undo(view: &ClusterView, members: &[&ParsedWorkload]) -> Result<Proposal, Rej
                 let message = format!("removing {key}, whose volumes are kept");
                 Ok(Undone { record, manifest, change: Change::Removed, message })
             }
-            MemberChange::Pruned => Ok(bring_back(view, member)),
+            MemberChange::Pruned => bring_back(view, member),
         }
     });
     commit(view, undone.collect::<Result<_, _>>()?)
@@ -188,16 +188,20 @@ fn revert_kept(view: &ClusterView, member: &ParsedWorkload) -> Option<Undone> {
 }
 
 /// Returns a new generation of a pruned workload, with the manifest of its last completed one.
-fn bring_back(view: &ClusterView, member: &ParsedWorkload) -> Undone {
-    // A workload that is retired, or never had an instance, has no revisions.
+fn bring_back(view: &ClusterView, member: &ParsedWorkload) -> Result<Undone, Rejection> {
+    // A workload that is retired, or never had an instance, has no revisions. If it has those of
+    // updates but no completed one, its latest manifest may be one that has failed.
+    let revisions = rollout::revisions(view, member, None);
+    let was_updated = revisions.keys().any(|it| (2..member.stored.generation).contains(it));
     let (mut record, manifest) = match restore(view, member, None, false) {
         Ok(earlier) => (earlier.record, earlier.manifest),
+        Err(rejection) if was_updated => return Err(rejection),
         Err(_) => (member.stored.clone(), Arc::clone(&member.manifest)),
     };
     (record.deletion, record.rollout) = (None, RolloutControls::default());
     record.generation = member.stored.generation + 1;
     let message = format!("restored {}", manifest.key);
-    Undone { record, manifest, change: Change::Created, message }
+    Ok(Undone { record, manifest, change: Change::Created, message })
 }
 
 /// Returns a new generation with the manifest and placement of generation `to`. The default is the
