@@ -81,7 +81,7 @@ pub fn iofog(bytes: &[u8]) {
         registries: vec![registry],
         ..Default::default()
     };
-    let snapshot = manifest::iofog::convert(&definitions, Path::new("/d"), None).snapshot;
+    let snapshot = manifest::iofog::convert(&definitions, "a1", Path::new("/d"), None).snapshot;
     for workload in snapshot.workloads.into_values().flat_map(|workload| workload.manifest) {
         assert_eq!(manifest::parse_stored(&workload.json).unwrap(), *workload);
     }

@@ -191,7 +191,7 @@ impl SyncThread<'_> {
         let ControllerLink { context, files, .. } = link;
         let engine = context.status_cache.status().engine_kind;
         let Conversion { mut snapshot, mut directories, mut warnings, invalid_items } =
-            convert(&definitions, files.dir(), engine);
+            convert(&definitions, &self.identity.uuid, files.dir(), engine);
         for (uid, microservice) in &mut snapshot.workloads {
             if let Ok(manifest) = &microservice.manifest
                 && let Err(error) = context

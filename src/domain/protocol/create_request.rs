@@ -8,10 +8,12 @@ use super::{AppNetwork, NewContainer};
 use crate::domain::ids::{
     ContainerName, EngineKind, ImageId, Source, SpecHash, StoreId, Uid, WorkloadKey,
 };
-use crate::domain::runtime::container::{NetworkOwner, app_network_name, label};
+use crate::domain::runtime::container::{
+    NetworkOwner, app_network_name, iofog_network_name, label,
+};
 use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::runtime::redact::secret_names;
-use crate::domain::spec::network::DEFAULT_NETWORK;
+use crate::domain::spec::network::{DEFAULT_NETWORK, IOFOG_NETWORK};
 use crate::domain::spec::{Attachment, Digest, Network, Port, WorkloadManifest};
 
 /// A request to create a workload's container.
@@ -73,7 +75,7 @@ impl CreateRequest {
             attach: None,
             labels: self.labels(),
             env: self.env(),
-            networks: networks(&self.store, &self.manifest, &self.owner_labels().collect()),
+            networks: networks(self, &self.owner_labels().collect()),
             volume_prefix: volume_prefix(&self.key.application),
             ports_to_check: self.ports_to_check.clone(),
         }
@@ -103,10 +105,18 @@ impl CreateRequest {
             (label::AUTO_REMOVE, self.auto_remove.then(|| "true".to_owned())),
             (label::GPUS, (!self.gpus.is_empty()).then(|| self.gpus.join(","))),
             (label::CLUSTER, self.cluster_identifier.clone()),
+            ("edgelet.iofog.org/runtime-engine", self.iofog_engine()),
             (label::NETWORK_OWNER, self.network_owner.as_ref().map(NetworkOwner::to_label)),
         ];
         labels.extend(optional.into_iter().filter_map(|(name, value)| Some((name.into(), value?))));
         labels
+    }
+
+    /// Returns the engine's name for an ioFog Controller's microservice. The name is not part of
+    /// the manifest, which can be stored before the engine has been detected.
+    fn iofog_engine(&self) -> Option<String> {
+        let engine = self.engine.filter(|_| self.source == Source::Managed);
+        engine.map(|engine| engine.as_str().to_owned())
     }
 
     fn env(&self) -> BTreeMap<String, String> {
@@ -119,6 +129,7 @@ impl CreateRequest {
             ("BARGEE_SOURCE", self.source.as_str()),
             ("BARGEE_ENGINE", self.engine.map_or("", EngineKind::as_str)),
         ]));
+        variables.extend(self.iofog_engine().map(|name| ("EDGELET_RUNTIME_ENGINE".into(), name)));
         if self.source == Source::ControlPlane {
             variables.extend(owned([("CONTROLLER_UUID", self.uid.as_str())]));
         }
@@ -126,23 +137,24 @@ impl CreateRequest {
     }
 }
 
-/// Returns the networks that a container for `manifest` joins. `labels` are set on any of these
+/// Returns the networks that the container of `request` joins. `labels` are set on any of these
 /// networks that the agent has to create.
-fn networks(
-    store: &StoreId,
-    manifest: &WorkloadManifest,
-    labels: &BTreeMap<String, String>,
-) -> Vec<AppNetwork> {
+fn networks(request: &CreateRequest, labels: &BTreeMap<String, String>) -> Vec<AppNetwork> {
+    let CreateRequest { store, manifest, source, .. } = request;
     let WorkloadKey { application, name } = &manifest.key;
     let own_network = app_network_name(store, application);
     let own_aliases = [name.to_string(), format!("{name}.{application}")];
     let join = |key: &str, attachment: &Attachment| {
         let is_own = attachment.is_application_network(key);
+        let is_iofog = *source == Source::Managed && key == IOFOG_NETWORK;
+        // A microservice's bare name must not resolve in other applications.
+        let own_aliases = if is_iofog { &[][..] } else { &own_aliases[..] };
         let aliases = attachment.aliases.iter().filter(|alias| !own_aliases.contains(alias));
         AppNetwork {
             name: match attachment.fixed_name(key) {
                 Some(name) => name.to_owned(),
                 None if is_own => own_network.clone(),
+                None if is_iofog => iofog_network_name(store),
                 None => format!("{own_network}.{key}"),
             },
             labels: (!attachment.external).then(|| labels.clone()),

@@ -29,6 +29,10 @@ pub struct ManagedWorkload {
     /// The workload's manifest, or why the microservice is invalid. An invalid microservice keeps
     /// the container that it already has.
     pub manifest: Result<Arc<WorkloadManifest>, String>,
+    /// The manifest without ioFog's shared network, host names, variables and labels, as older
+    /// agents stored it. A workload that has it keeps it until the microservice changes or is
+    /// rebuilt, so that upgrading the agent restarts no container.
+    pub plain_manifest: Option<Arc<WorkloadManifest>>,
     /// True if the Controller asked for a new container since the previous snapshot of its
     /// definitions.
     pub rebuild: bool,

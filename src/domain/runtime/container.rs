@@ -143,8 +143,17 @@ pub const NETWORK_PREFIX: &str = "bargee-";
 
 /// Returns the engine's name for the network of `application`.
 pub fn app_network_name(store: &StoreId, application: &DnsLabel) -> String {
+    format!("{}-{application}", store_network_prefix(store))
+}
+
+/// Returns the engine's name for the network that an ioFog Controller's microservices share.
+pub fn iofog_network_name(store: &StoreId) -> String {
+    format!("{}.iofog", store_network_prefix(store))
+}
+
+fn store_network_prefix(store: &StoreId) -> String {
     let store = store.as_str();
-    format!("{NETWORK_PREFIX}{}-{application}", store.get(..8).unwrap_or(store))
+    format!("{NETWORK_PREFIX}{}", store.get(..8).unwrap_or(store))
 }
 
 /// The keys of the labels that the agent sets on containers.

@@ -12,6 +12,9 @@ use crate::domain::ids::DnsLabel;
 
 /// The key in `spec.networks` that stands for the application's own network.
 pub const DEFAULT_NETWORK: &str = "default";
+/// The key in `spec.networks` of an ioFog Controller's microservice that stands for the network
+/// that all such microservices on the device share.
+pub const IOFOG_NETWORK: &str = "iofog";
 /// The value in `spec.extraHosts` that stands for an address of the host.
 pub const HOST_GATEWAY: &str = "host-gateway";
 

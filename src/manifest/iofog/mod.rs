@@ -21,10 +21,12 @@ use crate::util::text::quoted;
 use crate::yaml::field::Field;
 use crate::yaml::{self, Bounds, Diagnostic, Diagnostics};
 
+mod conventions;
 mod registries;
 mod volume_mounts;
 mod workload;
 
+use conventions::Conventions;
 use registries::Registries;
 use volume_mounts::VolumeMounts;
 
@@ -66,10 +68,12 @@ struct Environment<'a> {
     invalid_items: BTreeMap<(ItemKind, &'a str), String>,
 }
 
-/// Converts an ioFog Controller's definitions. `directory` is the absolute path below which the
-/// mounted files are kept. A microservice with a field that `engine` does not support is invalid.
+/// Converts an ioFog Controller's definitions for the agent with the UUID `agent_uuid`. `directory`
+/// is the absolute path below which the mounted files are kept. A microservice with a field that
+/// `engine` does not support is invalid.
 pub fn convert(
     definitions: &ControllerDefinitions,
+    agent_uuid: &str,
     directory: &Path,
     engine: Option<EngineKind>,
 ) -> Conversion {
@@ -96,15 +100,18 @@ pub fn convert(
             }
         }
     }
+    let conventions = Conventions::new(agent_uuid, definitions);
     for (uid, microservice) in &definitions.microservices {
         // Write `config.json` for an invalid microservice too: its old container may still run.
         let config = directory.join(CONFIG_DIR).join(uid.as_str());
         result.directories.insert(config, config_files(&microservice.json["config"]));
-        let manifest =
-            workload::manifest(uid, &microservice.json, &environment, &mut result.warnings);
+        let plain = workload::manifest(uid, &microservice.json, &environment, &mut result.warnings)
+            .map(Arc::new);
+        let complete = |plain: Arc<_>| Arc::new(conventions.apply(uid, &microservice.json, &plain));
         let workload = ManagedWorkload {
             display_name: workload::display_name(uid, &microservice.json),
-            manifest: manifest.map(Arc::new),
+            manifest: plain.clone().map(complete),
+            plain_manifest: plain.ok(),
             rebuild: microservice.rebuild,
         };
         result.snapshot.workloads.insert(uid.clone(), workload);

@@ -31,7 +31,7 @@ const MAX_LABEL_BYTES: usize = 4096;
 const MAX_DISPLAY_NAME_CHARS: usize = 200;
 
 /// Returns a microservice's application name and its own name, as the ioFog Controller has them.
-fn names<'a>(uid: &'a Uid, json: &'a Value) -> (&'a str, &'a str) {
+pub fn names<'a>(uid: &'a Uid, json: &'a Value) -> (&'a str, &'a str) {
     let name = |key: &str| json[key].as_str().filter(|name| !name.is_empty());
     (name("application").unwrap_or(DEFAULT_APPLICATION), name("name").unwrap_or(uid.as_str()))
 }

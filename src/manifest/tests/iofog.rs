@@ -58,15 +58,26 @@ fn definitions(fields: &Value) -> ControllerDefinitions {
 }
 
 fn conversion(fields: &Value) -> Conversion {
-    convert(&definitions(fields), Path::new("/d"), Some(EngineKind::Docker))
+    convert(&definitions(fields), "a1", Path::new("/d"), Some(EngineKind::Docker))
 }
 
+/// Returns the microservice's manifest without the additions that all microservices get.
 fn converted(fields: &Value) -> Result<WorkloadManifest, String> {
     let workload = conversion(fields).snapshot.workloads.pop_first().unwrap().1;
     assert!(workload.rebuild);
     let manifest = WorkloadManifest::clone(&*workload.manifest?);
     assert_eq!(parse_stored(&manifest.json).as_ref(), Ok(&manifest));
-    Ok(manifest)
+    Ok(WorkloadManifest::clone(&workload.plain_manifest.unwrap()))
+}
+
+/// Returns the whole manifest of the microservice `u1`, on a node that also has `other`.
+fn complete(fields: &Value, other: &Value) -> WorkloadManifest {
+    let mut all = definitions(fields);
+    all.microservices.insert(Uid::new("u2"), Microservice { json: other.clone(), rebuild: false });
+    let mut workloads = convert(&all, "a1", Path::new("/d"), None).snapshot.workloads;
+    let manifest = workloads.remove(&Uid::new("u1")).unwrap().manifest.unwrap();
+    assert_eq!(parse_stored(&manifest.json).as_ref(), Ok(&*manifest));
+    WorkloadManifest::clone(&manifest)
 }
 
 fn volume(kind: &str, source: &str) -> Value {
@@ -143,8 +154,96 @@ spec:
     json["config"] = json!("");
     let mut changed = definitions(&json);
     changed.volume_mounts[0].data.clear();
-    let snapshot = convert(&changed, Path::new("/d"), None).snapshot;
-    assert_eq!(snapshot.workloads[&Uid::new("u1")].manifest.as_deref(), Ok(&accepted(native)));
+    let snapshot = convert(&changed, "a1", Path::new("/d"), None).snapshot;
+    assert_eq!(
+        snapshot.workloads[&Uid::new("u1")].plain_manifest.as_deref(),
+        Some(&accepted(native))
+    );
+}
+
+/// A different manifest would recreate the container after an upgrade of bargee.
+#[test]
+fn microservice_gets_the_names_variables_and_labels_of_edgelet() {
+    let fields = json!({
+        "env": [{"key": "SELFNAME", "value": "u9"}], "extraHosts": ["IOFOG:192.0.2.7"],
+        "annotations": {"edgelet.iofog.org/role": "router", "k": "v"},
+    });
+    let native = r#"
+apiVersion: bargee/v1
+kind: Workload
+metadata:
+  name: web
+  application: shop
+  labels:
+    k: v
+    app.kubernetes.io/name: web
+    app.kubernetes.io/instance: u1
+    app.kubernetes.io/part-of: shop
+    app.kubernetes.io/managed-by: edgelet
+    edgelet.iofog.org/microservice-uid: u1
+    edgelet.iofog.org/node-uid: a1
+    edgelet.iofog.org/scope: managed
+    edgelet.iofog.org/role: workload
+    edgelet.iofog.org/system: "false"
+    edgelet.iofog.org/host-network: "false"
+spec:
+  image: a
+  pull: never
+  volumes: ["/d/config/u1:/etc/bargee:ro"]
+  env:
+    SELFNAME: u1
+    EDGELET_MICROSERVICE_UID: u1
+    EDGELET_MICROSERVICE_NAME: web
+    EDGELET_APPLICATION_NAME: shop
+    EDGELET_NODE_UID: a1
+    EDGELET_SCOPE: managed
+    EDGELET_ROLE: workload
+    TZ: UTC
+  extraHosts: {IOFOG: 192.0.2.7, edgelet.default.svc.bridge.local: host-gateway}
+  networks:
+    default: {}
+    iofog: {aliases: [iofog_u1, iofog_u1.svc.bridge.local, shop.web, shop.web.svc.bridge.local]}
+"#;
+    assert_eq!(complete(&fields, &json!({"isRouter": true})), accepted(native));
+    let own_zone = json!({"env": [{"key": "TZ", "value": "CET"}]});
+    assert_eq!(complete(&own_zone, &Value::Null).spec.env.get("TZ").unwrap(), "CET");
+}
+
+#[test]
+fn only_the_router_and_nats_get_reserved_aliases() {
+    let long = "a".repeat(63);
+    let long_alias = format!("{long}.{long}");
+    for (fields, expected) in [
+        (json!({"isNats": true}), "nats.default.Z shop.web shop.web.Z"),
+        (json!({"isRouter": true}), "router.default.Z service.local shop.web shop.web.Z"),
+        (json!({"application": "Router", "name": "default"}), "router.default"),
+        (json!({"application": "service", "name": "local"}), "service.local.Z"),
+        (json!({"name": "a_b"}), "shop.a_b shop.a_b.Z"),
+        (json!({"application": "日本"}), "cf2abf0c.web cf2abf0c.web.Z"),
+        (json!({"application": long, "name": long}), long_alias.as_str()),
+    ] {
+        let network = complete(&fields, &Value::Null).spec.network;
+        let aliases = network.attachments().flat_map(|(_, one)| one.aliases.clone());
+        let names: Vec<_> = aliases.filter(|name| !name.starts_with("iofog_u1")).collect();
+        assert_eq!(names.join(" ").replace("svc.bridge.local", "Z"), expected);
+    }
+}
+
+#[test]
+fn reserved_names_lead_to_the_host_if_either_side_is_on_its_network() {
+    let hosts = |fields: Value, other: Value| {
+        let hosts = complete(&fields, &other).spec.security_context.extra_hosts.clone();
+        let entries = hosts.iter().map(|(name, address)| format!("{name}={address}"));
+        entries.collect::<Vec<_>>().join(" ").replace(".default.svc.bridge.local", "")
+    };
+    assert_eq!(
+        hosts(json!({}), json!({"isRouter": true, "hostNetworkMode": true})),
+        "edgelet=host-gateway iofog=host-gateway router=host-gateway service.local=host-gateway"
+    );
+    assert_eq!(
+        hosts(json!({"hostNetworkMode": true}), Value::Null),
+        "edgelet=127.0.0.1 iofog=127.0.0.1 nats=127.0.0.1 router=127.0.0.1 service.local=127.0.0.1"
+    );
 }
 
 /// A different name would recreate the container after an upgrade of bargee.

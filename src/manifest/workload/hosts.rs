@@ -70,7 +70,7 @@ fn address(text: &str) -> Result<IpAddr, String> {
 
 /// Returns true if `text` consists of dot-separated parts of letters, digits, `-` and `_`, none of
 /// which starts or ends with `-`.
-fn is_host_name(text: &str) -> bool {
+pub fn is_host_name(text: &str) -> bool {
     text.split('.').all(|part| {
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         !part.is_empty()

@@ -9,7 +9,7 @@ mod device_access;
 mod devices;
 pub(crate) mod env;
 mod health;
-mod hosts;
+pub(crate) mod hosts;
 mod kernel;
 mod networks;
 mod ports;

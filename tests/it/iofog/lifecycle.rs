@@ -79,6 +79,40 @@ fn microservice_is_deployed_updated_restarted_stopped_and_deleted() {
 
 #[test]
 #[ignore = "test.sh --full docker podman containerd"]
+fn full_names_resolve_across_applications_and_bare_names_only_within_one() {
+    let mut controller = Controller::start();
+    let agent = provisioned_agent(&controller);
+    let server = |name: &str| {
+        let script = "mkdir /www; echo $SELFNAME > /www/index.html; httpd -h /www; \
+                      trap exit TERM; sleep 9999 & wait";
+        json!({"name": name, "images": images(IMAGE), "cmd": ["sh", "-c", script]})
+    };
+    controller.deploy(&[server("other")]);
+    controller.until_reported("other", "RUNNING");
+    let (application, other) = (controller.application.clone(), controller.uuid("other"));
+    controller.application += "-b";
+    controller.deploy(&[server("web"), server("db")]);
+    for name in ["web", "db"] {
+        controller.until_reported(name, "RUNNING");
+    }
+
+    let get = |host: &str| shell(&agent, &format!("timeout 3 wget -qO- http://{host}/ || true"));
+    let mut hosts = vec![("db".to_owned(), controller.uuid("db"))];
+    for name in [format!("{application}.other"), format!("iofog_{other}")] {
+        hosts.extend([(format!("{name}.svc.bridge.local"), other.clone()), (name, other.clone())]);
+    }
+    for (host, uuid) in hosts {
+        until(format!("{host} to answer"), || (get(&host).trim() == uuid).then_some(()));
+    }
+    assert_eq!(get("other"), "");
+    let engine = shell(&agent, "echo $EDGELET_RUNTIME_ENGINE");
+    assert_eq!(engine, shell(&agent, "echo $BARGEE_ENGINE"));
+    agent.ok(&["deprovision"]);
+    until_no_containers(&agent);
+}
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
 fn image_is_pulled_with_the_login_of_the_registry_that_the_microservice_names() {
     let (controller, registry) = (Controller::start(), Registry::start());
     registry.require_login("device:right");

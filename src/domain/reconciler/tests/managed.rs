@@ -23,7 +23,12 @@ impl Controller {
         uuid: &str,
         manifest: Result<Arc<WorkloadManifest>, String>,
     ) -> &mut Self {
-        let microservice = ManagedWorkload { display_name: uuid.into(), manifest, rebuild: false };
+        let microservice = ManagedWorkload {
+            display_name: uuid.into(),
+            manifest,
+            plain_manifest: None,
+            rebuild: false,
+        };
         self.0.workloads.insert(Uid::new(uuid), microservice);
         self
     }
@@ -115,6 +120,23 @@ fn restarted_agent_runs_from_the_store_and_an_equal_snapshot_writes_nothing() {
     controller.send(&mut world);
     assert!(controller.is_applied(&world));
     assert_eq!((world.store.commits, world.container_id("web")), (commits, container));
+}
+
+#[test]
+fn workload_of_an_older_agent_gets_the_additions_only_with_a_change_or_rebuild() {
+    let names = ["kept", "changed", "rebuilt"];
+    let (mut world, mut controller) = node_with(&names.map(plain));
+    let before = names.map(|name| world.container_id(name));
+    for name in names {
+        controller.put(name, with_memory(name, 8));
+        let plain = if name == "changed" { with_port(name, 80) } else { plain(name) };
+        controller.0.workloads.get_mut(&Uid::new(name)).unwrap().plain_manifest = Some(plain);
+    }
+    controller.rebuild("rebuilt").send(&mut world);
+    world.advance(60_000);
+    let is_complete = |name| world.stored_record(name).manifest == with_memory(name, 8);
+    assert_eq!(names.map(is_complete), [false, true, true]);
+    assert!(world.container_id("kept") == before[0] && world.container_id("rebuilt") != before[2]);
 }
 
 #[test]

@@ -73,8 +73,14 @@ pub(super) fn workloads(
             }
             (_, Some(old)) if old.record().desired == Desired::Deleted => awaits_removal = true,
             (Ok(manifest), existing) => {
+                let rebuild = rebuilds.contains(uid) && existing.is_some_and(can_rebuild);
+                let is_stored = |plain: &&Arc<WorkloadManifest>| {
+                    existing.is_some_and(|old| plain.is_equivalent_to(&old.record().manifest))
+                };
+                let kept = microservice.plain_manifest.as_ref().filter(|_| !rebuild);
+                let manifest = kept.filter(is_stored).unwrap_or(manifest);
                 let changes = claim_name(cx, snapshot, &mut new_names, &manifest.key, existing)
-                    .map(|()| propose(cx, uid, manifest, rebuilds.contains(uid)));
+                    .map(|()| propose(cx, uid, manifest, rebuild));
                 candidates.push(Candidate { uid, key: &manifest.key, changes });
             }
         }
@@ -91,6 +97,12 @@ pub(super) fn workloads(
 
 fn is_managed(workload: &Workload) -> bool {
     workload.record().source == Source::Managed
+}
+
+/// Returns false if there is no container to rebuild, or if a rebuild would start a workload that
+/// the device's user has stopped.
+fn can_rebuild(workload: &Workload) -> bool {
+    workload.record().current.is_some() && workload.record().desired == Desired::Running
 }
 
 /// Returns the change that removes a Controller-managed workload and keeps its volumes. The removal
@@ -142,14 +154,13 @@ fn propose(
         let record = WorkloadRecord::new(uid.clone(), Source::Managed, manifest.clone(), now_ms);
         return vec![PendingChange::Insert(Box::new(record))];
     };
-    let (record, is_renamed) = (workload.record(), *workload.key() != manifest.key);
+    let is_renamed = *workload.key() != manifest.key;
     let mut changes = Vec::new();
     if is_renamed || classify_change(workload, manifest).1 != Change::Unchanged {
         // The old manifest shows which secrets the old container needs until the update is done.
         changes.push(PendingChange::update(workload, manifest.clone()));
     }
-    // A rebuild would start a workload that the device's user has stopped.
-    if rebuild && !is_renamed && record.current.is_some() && record.desired == Desired::Running {
+    if rebuild && !is_renamed {
         changes.push(PendingChange::Action(uid.clone(), WorkloadAction::Rebuild));
     }
     changes

@@ -384,6 +384,11 @@ impl EngineState {
         all.filter(|container| matches_filters(&container.labels, filters)).collect()
     }
 
+    /// Returns the body of `GET /networks/{name}`, if the network exists.
+    pub fn find_network(&self, name: &str) -> Option<Value> {
+        self.network_details.get(name).filter(|_| self.model.networks.contains(name)).cloned()
+    }
+
     /// Returns the networks that match the `filters` of a request, as the body of `GET /networks`.
     pub fn filter_networks(&self, filters: Option<&String>) -> Value {
         let all = self.model.networks.iter().map(|name| &self.network_details[name]);

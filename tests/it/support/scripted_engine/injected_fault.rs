@@ -38,6 +38,8 @@ pub enum Route {
     ConnectNetwork,
     /// `GET /networks`
     ListNetworks,
+    /// `GET /networks/{name}`
+    InspectNetwork,
     /// `DELETE /networks/{name}`
     RemoveNetwork,
     /// `POST /images/create`

@@ -161,6 +161,7 @@ fn route(request: &Request) -> (Route, String) {
         ("POST", ["networks", "create"]) => (Route::CreateNetwork, ""),
         ("POST", ["networks", name, "connect"]) => (Route::ConnectNetwork, *name),
         ("GET", ["networks"]) => (Route::ListNetworks, ""),
+        ("GET", ["networks", name]) => (Route::InspectNetwork, *name),
         ("DELETE", ["networks", name]) => (Route::RemoveNetwork, *name),
         ("POST", ["images", "create"]) => {
             (Route::Pull, request.query.get("fromImage").map_or("", String::as_str))
@@ -242,6 +243,7 @@ fn execute(route: Route, object: &str, request: &Request, state: &mut EngineStat
         ),
         Route::RemoveNetwork => to_reply(state.remove_network(object), 204),
         Route::ConnectNetwork => to_reply(state.connect_network(object, &body), 200),
+        Route::InspectNetwork => found_or_404("network", object, state.find_network(object)),
         Route::ListNetworks => {
             Reply::json(200, &state.filter_networks(request.query.get("filters")))
         }

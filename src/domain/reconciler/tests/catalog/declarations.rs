@@ -16,7 +16,12 @@ fn file_with(items: &[CatalogItem]) -> FileState {
 /// `managed`.
 fn send_snapshot(world: &mut World, items: &[CatalogItem], mounted: &[&str]) {
     let manifest = Ok(workload("managed", |spec| mount_models(spec, mounted, true)));
-    let microservice = ManagedWorkload { display_name: "managed".into(), manifest, rebuild: false };
+    let microservice = ManagedWorkload {
+        display_name: "managed".into(),
+        manifest,
+        plain_manifest: None,
+        rebuild: false,
+    };
     let workloads = BTreeMap::from([(Uid::new("managed"), microservice)]);
     let snapshot = ManagedSnapshot { workloads, items: items.to_vec(), ..Default::default() };
     world.feed(Event::Managed(Box::new(snapshot)));

@@ -137,8 +137,12 @@ fn rebuild_reports_that_it_waits_for_its_directory() {
 fn managed_update_with_a_rebuild_also_keeps_the_old_container_restarting() {
     for mut world in [World::new(), World::with_recreate_on_restart()] {
         for (manifest, rebuild) in [(web("web:1", &[]), false), (web("web:2", &["a"]), true)] {
-            let web =
-                ManagedWorkload { display_name: "web".into(), manifest: Ok(manifest), rebuild };
+            let web = ManagedWorkload {
+                display_name: "web".into(),
+                manifest: Ok(manifest),
+                plain_manifest: None,
+                rebuild,
+            };
             let (workloads, items) = ([(Uid::new("web"), web)].into(), vec![model("a", "1")]);
             let snapshot = ManagedSnapshot { workloads, items, ..Default::default() };
             world.feed(Event::Managed(Box::new(snapshot)));
