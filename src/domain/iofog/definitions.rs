@@ -12,6 +12,9 @@ use serde_json::Value;
 use crate::domain::ids::Uid;
 use crate::domain::spec::Secret;
 
+/// The name of each `Registry` from the ioFog Controller is this prefix and the registry's ID.
+pub const REGISTRY_PREFIX: &str = "iofog-";
+
 /// Everything that the ioFog Controller defines for the node. The lists are sorted by ID or name.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default)]
 pub struct ControllerDefinitions {

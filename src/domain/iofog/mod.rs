@@ -17,7 +17,8 @@ mod sync;
 mod tests;
 
 pub use definitions::{
-    ControllerDefinitions, ControllerItem, ControllerRegistry, Microservice, VolumeMount,
+    ControllerDefinitions, ControllerItem, ControllerRegistry, Microservice, REGISTRY_PREFIX,
+    VolumeMount,
 };
 pub use protocol::{
     ControllerRequest, ControllerResponse, HostFacts, InvalidItem, NodeSnapshot, SavedState,

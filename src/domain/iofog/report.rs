@@ -7,13 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 
+use super::definitions::REGISTRY_PREFIX;
 use super::poller::Applied;
 use super::protocol::{ControllerRequest, InvalidItem, NodeSnapshot, WorkloadSample};
 use crate::domain::ids::{Source, Uid};
+use crate::domain::message::Message;
 use crate::domain::record::Desired;
+use crate::domain::runtime::PullErrorReason;
 use crate::domain::spec::ItemKind;
 use crate::domain::status::{
-    ConditionType, ItemState, ItemStatus, NodeStatus, RuntimeState, State, WorkloadStatus,
+    ConditionType, ItemState, ItemStatus, NodeStatus, RegistryStatus, RolloutPhase, RuntimeState,
+    State, WorkloadStatus,
 };
 use crate::limits;
 use crate::util::text::truncate;
@@ -143,6 +147,7 @@ fn node_fields(snapshot: &NodeSnapshot) -> Value {
     let (node, host, time_ms) = (&*snapshot.node, &snapshot.host, snapshot.controller_time_ms);
     let warning = warning(node);
     let registries = node.registries.iter().filter(|registry| registry.source == Source::Managed);
+    let registries: Vec<Value> = registries.filter_map(registry_entry).collect();
     let (models, active_models) = catalog_list(snapshot, ItemKind::Model);
     let (knowledge, active_knowledge) = catalog_list(snapshot, ItemKind::Knowledge);
     json!({
@@ -164,8 +169,8 @@ fn node_fields(snapshot: &NodeSnapshot) -> Value {
         "systemOs": "linux",
         "systemKernelVersion": host.kernel_version.as_deref().map(clip),
         "ipAddress": host.ip_address.as_deref().map(clip),
-        "repositoryCount": registries.count(),
-        "repositoryStatus": "[]",
+        "repositoryCount": registries.len(),
+        "repositoryStatus": json!(registries).to_string(),
         "tunnelStatus": "{}",
         // The Controller orders an upgrade of the agent only after the agent reports it is ready.
         "isReadyToUpgrade": false,
@@ -175,6 +180,26 @@ fn node_fields(snapshot: &NodeSnapshot) -> Value {
         "knowledgeStatus": knowledge,
         "activeKnowledge": active_knowledge,
     })
+}
+
+/// Returns the status report entry of one of the Controller's registries, with the result of the
+/// last pull from it.
+fn registry_entry(registry: &RegistryStatus) -> Option<Value> {
+    use PullErrorReason::{
+        Auth, ClockSkew, Connect, Dns, NotFound, NotTrusted, RateLimited, Stalled, Tls,
+    };
+    let id: u64 = registry.name.as_str().strip_prefix(REGISTRY_PREFIX)?.parse().ok()?;
+    let result = registry.last.map(|last| last.result);
+    let is = |reasons: &[PullErrorReason]| reasons.iter().any(|it| Some(it.as_str()) == result);
+    let link_status = match result {
+        _ if is(&[Auth]) => "FAILED_LOGIN",
+        _ if is(&[Tls, ClockSkew, NotTrusted]) => "FAILED_VERIFICATION",
+        _ if is(&[Dns, Connect, Stalled]) => "NOT_CONNECTED",
+        _ if is(&[NotFound, RateLimited]) => "CONNECTED",
+        Some("ok") => "CONNECTED",
+        _ => "UNKNOWN",
+    };
+    Some(json!({"id": id, "linkStatus": link_status}))
 }
 
 /// Describes the node's problems that affect microservices. Empty if there are none.
@@ -241,6 +266,15 @@ fn error_message(status: &WorkloadStatus) -> String {
     if status.desired == Desired::Stopped {
         let key = &status.manifest.key;
         return format!("stopped on the device; run `bargee start {key}` there to start it again");
+    }
+    if let Some((_, error)) = &status.rollout.failed_update
+        && status.rollout.phase == RolloutPhase::RolledBack
+    {
+        // The restored container may have failed since.
+        let own = Some(&status.failures.message).filter(|message| message.full() != error.full());
+        let rollback = Message::from("the update failed and was rolled back: ").then(error);
+        let own = Message::from(own.map(Message::redacted).unwrap_or_default());
+        return own.and(rollback).redacted();
     }
     let needs_explanation = status.state == State::PendingWaitingToStart
         || status.runtime_state == RuntimeState::Failed

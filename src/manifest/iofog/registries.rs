@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{Conversion, decode_native};
 use crate::domain::ids::{DnsLabel, Source};
-use crate::domain::iofog::ControllerRegistry;
+use crate::domain::iofog::{ControllerRegistry, REGISTRY_PREFIX};
 use crate::domain::spec::{Registry, RegistryKind};
 use crate::manifest::microservice::{self, ImageSource};
 use crate::manifest::workload::decode::Document;
@@ -85,8 +85,8 @@ fn registry(definition: &ControllerRegistry) -> Result<Registry, String> {
             spec["username"] = username.as_str().into();
         }
     }
-    let Document::Registry(registry) = decode_native("Registry", &format!("iofog-{id}"), &spec)?
-    else {
+    let name = format!("{REGISTRY_PREFIX}{id}");
+    let Document::Registry(registry) = decode_native("Registry", &name, &spec)? else {
         unreachable!("the document has the kind Registry");
     };
     Ok(Registry { source: Source::Managed, ..registry })

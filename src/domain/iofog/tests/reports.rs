@@ -8,10 +8,10 @@ use crate::domain::dependencies::unsatisfiable::tests::new_status;
 use crate::domain::ids::{ContainerId, DnsLabel, Source};
 use crate::domain::message::Message;
 use crate::domain::record::Desired;
-use crate::domain::spec::{CatalogItem, ItemKey, ItemKind, ItemSpec};
+use crate::domain::spec::{CatalogItem, ItemKey, ItemKind, ItemSpec, RegistryKind};
 use crate::domain::status::{
-    Blocker, ItemError, ItemErrorReason, ItemState, ItemStatus, ManagedRejection, RuntimeState,
-    State, StatusReason, WorkloadStatus,
+    Blocker, ItemError, ItemErrorReason, ItemState, ItemStatus, LastPull, ManagedRejection,
+    RegistryStatus, RolloutPhase, RuntimeState, State, StatusReason, WorkloadStatus,
 };
 
 fn workload(uid: &str, change: impl FnOnce(&mut WorkloadStatus)) -> WorkloadSample {
@@ -111,6 +111,47 @@ fn workload_that_was_stopped_on_the_device_is_explained() {
     world.run(10);
     let message = world.reported("microserviceStatus")[0]["errorMessage"].to_string();
     assert!(message.contains("stopped on the device"), "{message}");
+}
+
+#[test]
+fn rollback_is_named_after_any_error_of_the_restored_container() {
+    let mut world = World::synced();
+    let rolled_back = |uid, current: &str| {
+        workload(uid, |status| {
+            status.rollout.phase = RolloutPhase::RolledBack;
+            status.rollout.failed_update = Some((2, Message::from("new").with_probe_output("pw")));
+            status.failures.message = Message::from(current).with_probe_output("pw");
+        })
+    };
+    world.snapshot.workloads = vec![rolled_back("a", "new"), rolled_back("b", "old")];
+    world.run(10);
+    let entries = world.reported("microserviceStatus");
+    assert_eq!(entries[0]["errorMessage"], "the update failed and was rolled back: new");
+    assert_eq!(entries[1]["errorMessage"], "old; the update failed and was rolled back: new");
+}
+
+#[test]
+fn controllers_registries_are_listed_with_the_result_of_the_last_pull() {
+    let mut world = World::synced();
+    let since = world.snapshot.now;
+    let registry = |id: u64, source, result: Option<&'static str>| RegistryStatus {
+        name: DnsLabel::parse(&format!("iofog-{id}")).unwrap(),
+        kind: RegistryKind::Oci,
+        host: "r.example".into(),
+        source,
+        secret: None,
+        last: result.map(|result| LastPull { result, since }),
+    };
+    Arc::make_mut(&mut world.snapshot.node).registries = vec![
+        registry(1, Source::Managed, None),
+        registry(3, Source::Managed, Some("ok")),
+        registry(4, Source::Managed, Some("auth")),
+        registry(5, Source::Local, Some("ok")),
+    ];
+    world.run(10);
+    let expected = [(1, "UNKNOWN"), (3, "CONNECTED"), (4, "FAILED_LOGIN")];
+    let expected = expected.map(|(id, status)| json!({"id": id, "linkStatus": status}));
+    assert_eq!(world.reported("repositoryStatus"), expected);
 }
 
 #[test]

@@ -140,6 +140,15 @@ fn workload_of_an_older_agent_gets_the_additions_only_with_a_change_or_rebuild()
 }
 
 #[test]
+fn crash_that_fails_an_update_has_the_format_for_iofog_clients() {
+    let (mut world, mut controller) = node_with(&[plain("web")]);
+    controller.put("web", with_port("web", 80)).send(&mut world);
+    world.exit("web", 3);
+    let error = world.status_of("web").rollout.failed_update.clone().unwrap().1;
+    assert_eq!(error.full(), "exitCode=3 oomKilled=false");
+}
+
+#[test]
 fn snapshot_is_applied_without_an_engine_and_while_paused() {
     let mut world = World::unconnected(Store::new(), Default::default());
     world.send_request(Request::Quiesce(Millis(60_000)));

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU64;
 
-use crate::domain::ids::ContainerId;
+use crate::domain::ids::{ContainerId, Source};
 use crate::domain::message::Message;
 use crate::domain::record::{
     Backoff, BootScopedInstant, Desired, Exit, ExitReason, FailedUpdate, FailureOutput, Fallback,
@@ -388,7 +388,9 @@ impl Workload {
             // The health check failure was recorded before the container was stopped.
             return UpdateFailure::RunFailed(self.record.errors.current.clone());
         }
-        let mut cause = exit.description();
+        // An ioFog Controller shows this error, and its clients expect their own format.
+        let for_iofog = exit.failure_message().filter(|_| self.record.source == Source::Managed);
+        let mut cause = for_iofog.unwrap_or_else(|| exit.description());
         if exit.failure_message().is_none() {
             cause += &format!(" before it had run for {}", self.stable_period(context));
         }
