@@ -6555,7 +6555,7 @@ components:
         - `StaleMount`: A mount source or device was replaced on the host, and the container still has the old one.
         - `VolumeNotFound`: An external volume does not exist.
         - `SecretMissing`: A secret that the workload refers to does not exist. A container that runs keeps running.
-        - `DataInUse`: A container outside bargee writes to the workload's data, or belongs to its Compose project.
+        - `DataInUse`: A container or process outside bargee writes to the workload's data, or belongs to its Compose project.
         - `PolicyViolation`: The device's `policy` forbids the container's access to the host.
         - `ForeignContainer`: The workload's container was created by an agent with a different database.
         - `EngineReplaced`: The engine was replaced and does not have the workload's container.

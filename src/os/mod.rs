@@ -23,6 +23,7 @@ pub mod log_context;
 pub(crate) mod mount;
 pub(crate) mod mount_table;
 pub(crate) mod open;
+pub(crate) mod open_files;
 pub(crate) mod path_guard;
 pub(crate) mod process;
 pub(crate) mod process_tree;

@@ -197,9 +197,12 @@ fn check_image_is_synced(
 }
 
 /// Fails with `DataInUse` if `op` prepares or starts a container whose data another tool's container
-/// writes to. The check before a create lets an update fail while the old container still runs.
+/// or a stray process writes to. The check before a create lets an update fail while the old
+/// container still runs.
 fn check_other_writers(engine: &Engine, op: &OperationKind) -> EngineResult<()> {
-    op.manifest_to_run().map_or(Ok(()), |manifest| other_writers::check(engine, &[manifest]))
+    let Some(manifest) = op.manifest_to_run() else { return Ok(()) };
+    other_writers::check(engine, &[manifest])?;
+    other_writers::check_processes(engine, manifest)
 }
 
 /// Checks that a container can be created from `spec` and that `ports` are free. Returns the

@@ -84,6 +84,15 @@ pub fn find_conflict<E>(
     Ok(None)
 }
 
+/// Returns the engine's names of the volumes that no process outside a running container may write
+/// to when the workload starts. A volume that is a host directory is meant to be shared with the host.
+pub fn private_volumes(manifest: &WorkloadManifest) -> impl Iterator<Item = String> {
+    let mounts = manifest.spec.mounts.iter();
+    mounts
+        .filter(|mount| is_exclusive(mount) && mount.bound_path().is_none())
+        .filter_map(|mount| mount.volume_name(&volume_prefix(&manifest.key.application)))
+}
+
 /// Returns true if the workload writes data through `mount`, and has not declared it as shared.
 fn is_exclusive(mount: &Mount) -> bool {
     let is_system = |path: &str| {

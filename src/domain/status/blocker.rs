@@ -29,7 +29,7 @@ pub enum Blocker {
     Volume(String),
     /// This secret does not exist, or the device does not have its value.
     Secret(SecretKey),
-    /// A container that bargee does not manage uses the workload's data, as the string explains.
+    /// A container or process outside bargee uses the workload's data, as the string explains.
     DataInUse(String),
     /// The device's `policy` forbids the container, as the string explains.
     Policy(String),

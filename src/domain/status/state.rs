@@ -194,7 +194,7 @@ pub enum Reason {
     VolumeNotFound,
     /// A secret that the workload refers to does not exist. A container that runs keeps running.
     SecretMissing,
-    /// A container outside bargee writes to the workload's data, or belongs to its Compose project.
+    /// A process outside bargee writes to the workload's data, or runs in its Compose project.
     DataInUse,
     /// The device's `policy` forbids the container's access to the host.
     PolicyViolation,

@@ -103,3 +103,34 @@ fn workload_never_starts_beside_another_writer() {
     drop(other);
     agent.until_running(&["db"]);
 }
+
+#[test]
+#[ignore = "test.sh --full docker podman containerd"]
+fn workload_waits_for_a_stray_process_but_not_for_a_running_container() {
+    let agent = Agent::on(shared());
+    let writer = |name: &str| {
+        let script = "trap exit TERM; exec 3>>/data/file; while :; do sleep 1 & wait; done";
+        Manifest::service(name)
+            .with("command", ["sh", "-c", script])
+            .with("volumes", ["held:/data"])
+    };
+    agent.deploy(&[writer("db")]);
+    agent.until_running(&["db"]);
+    agent.ok(&["exec", "db", "--", "sh", "-c", "until [ -e /data/file ]; do sleep 0.1; done"]);
+    agent.deploy(&[writer("peer")]);
+    agent.until_running(&["peer"]);
+
+    agent.ok(&["stop", "db"]);
+    let directory = if shared().kind() == Kind::Containerd {
+        fs::read_dir(agent.data_dir().join("volumes")).unwrap().next().unwrap().unwrap().path()
+    } else {
+        let name = agent.docker().volumes().into_iter().find(|name| name.ends_with(".held"));
+        let volume = agent.docker().read(&format!("/volumes/{}", name.unwrap()));
+        volume["Mountpoint"].as_str().unwrap().into()
+    };
+    let held = fs::File::options().append(true).open(directory.join("file")).unwrap();
+    agent.ok(&["start", "--no-wait", "db"]);
+    agent.until("db", "blocked", |db| db.reason == Reason::DataInUse);
+    drop(held);
+    agent.until_running(&["db"]);
+}
