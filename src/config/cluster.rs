@@ -6,7 +6,11 @@ use std::time::Duration;
 
 use super::values::{absolute_path, optional, or_none};
 use super::{ConfigBuilder, Entry, Setting};
-use crate::limits::{STREAM_DRAIN_DEFAULT_MS, STREAM_DRAIN_MAX_MS};
+use crate::domain::cluster::timing::ClusterTiming;
+use crate::domain::time::Millis;
+use crate::limits::{
+    COORDINATOR_TTL_MAX_MS, COORDINATOR_TTL_MIN_MS, STREAM_DRAIN_DEFAULT_MS, STREAM_DRAIN_MAX_MS,
+};
 use crate::util::address::split_address;
 use crate::util::duration::{format_ms, parse_ms};
 use crate::util::feature::Feature;
@@ -19,8 +23,14 @@ pub(super) const ROLES_KEY: &str = "cluster.roles";
 
 const ADVERTISE_KEY: &str = "cluster.advertise";
 
-/// The keys that configure the port on which a coordinator accepts nodes.
-const LISTENER_KEYS: [&str; 3] = ["cluster.listen", ADVERTISE_KEY, "cluster.streamDrainTimeout"];
+/// The keys that only a coordinator reads.
+const COORDINATOR_KEYS: [&str; 5] = [
+    "cluster.listen",
+    ADVERTISE_KEY,
+    "cluster.streamDrainTimeout",
+    "cluster.registrationTtl",
+    "cluster.leaderTtl",
+];
 
 /// The keys that configure the client of etcd or Redis.
 const STORE_KEYS: [&str; 5] = [
@@ -53,6 +63,10 @@ pub struct ClusterConfig {
     pub remote_exec: Setting<bool>,
     /// How long a stopping coordinator lets the streams of `logs`, `exec` and `run` finish.
     pub stream_drain_timeout: Setting<Duration>,
+    /// How long a coordinator stays registered after it has died.
+    pub registration_ttl: Setting<Millis>,
+    /// How long a coordinator stays the leader after it has died.
+    pub leader_ttl: Setting<Millis>,
     /// The file that holds the user name and password for the cluster store.
     pub credentials_file: Setting<Option<PathBuf>>,
     /// The CA certificates that are trusted in addition to the system's.
@@ -99,7 +113,13 @@ impl ClusterConfig {
         Some(split_address(self.advertise.value.as_deref()?)?.1)
     }
 
-    pub(super) fn entries(&self) -> [Entry; 12] {
+    /// Returns the periods of cluster mode, with the configured TTLs.
+    pub fn timing(&self) -> ClusterTiming {
+        let (service_ttl, leader_ttl) = (self.registration_ttl.value, self.leader_ttl.value);
+        ClusterTiming { service_ttl, leader_ttl, takeover: service_ttl, ..ClusterTiming::DEFAULT }
+    }
+
+    pub(super) fn entries(&self) -> [Entry; 14] {
         let file =
             |path: &Option<PathBuf>| or_none(path.as_ref().map(|path| path.display()).as_slice());
         [
@@ -120,6 +140,8 @@ impl ClusterConfig {
             self.stream_drain_timeout.entry("cluster.streamDrainTimeout", |timeout| {
                 format_ms(timeout.as_millis().try_into().unwrap_or(u64::MAX))
             }),
+            self.registration_ttl.entry("cluster.registrationTtl", |ttl| format_ms(ttl.0)),
+            self.leader_ttl.entry("cluster.leaderTtl", |ttl| format_ms(ttl.0)),
             self.credentials_file.entry("cluster.credentialsFile", file),
             self.ca_file.entry("cluster.caFile", file),
             self.cert_file.entry("cluster.certFile", file),
@@ -157,7 +179,7 @@ impl ClusterConfig {
     fn unused(&self) -> Vec<String> {
         let mut groups: Vec<(&[&str], &str)> = Vec::new();
         match self.roles.value {
-            ClusterRoles::Node => groups.push((&LISTENER_KEYS, "the coordinator role")),
+            ClusterRoles::Node => groups.push((&COORDINATOR_KEYS, "the coordinator role")),
             ClusterRoles::Coordinator => groups.push((&["cluster.remoteExec"], "the node role")),
             ClusterRoles::Auto | ClusterRoles::Both => {}
         }
@@ -193,6 +215,7 @@ impl ConfigBuilder {
             self.ignore_advertised_urls();
         }
         let drain = Duration::from_millis(STREAM_DRAIN_DEFAULT_MS);
+        let ClusterTiming { service_ttl, leader_ttl, .. } = ClusterTiming::DEFAULT;
         ClusterConfig {
             store: self.resolve("cluster.store", None, |text| optional(text, store)),
             prefix: self.resolve("cluster.prefix", "/bargee".to_owned(), prefix),
@@ -205,6 +228,8 @@ impl ConfigBuilder {
                 text.parse().map_err(|_| must_be("true or false", text))
             }),
             stream_drain_timeout: self.resolve("cluster.streamDrainTimeout", drain, drain_timeout),
+            registration_ttl: self.resolve("cluster.registrationTtl", service_ttl, lease_ttl),
+            leader_ttl: self.resolve("cluster.leaderTtl", leader_ttl, lease_ttl),
             credentials_file: self.resolve("cluster.credentialsFile", None, file),
             ca_file: self.resolve("cluster.caFile", None, file),
             cert_file: self.resolve("cluster.certFile", None, file),
@@ -275,4 +300,11 @@ fn drain_timeout(text: &str) -> Result<Duration, String> {
     let ms = parse_ms(text).filter(|ms| *ms <= STREAM_DRAIN_MAX_MS);
     let expected = format!("a duration such as 30s, at most {}", format_ms(STREAM_DRAIN_MAX_MS));
     ms.map(Duration::from_millis).ok_or_else(|| must_be(&expected, text))
+}
+
+fn lease_ttl(text: &str) -> Result<Millis, String> {
+    let (min, max) = (COORDINATOR_TTL_MIN_MS, COORDINATOR_TTL_MAX_MS);
+    let expected = format!("a duration from {} to {}", format_ms(min), format_ms(max));
+    let ms = parse_ms(text).filter(|ms| (min..=max).contains(ms));
+    ms.map(Millis).ok_or_else(|| must_be(&expected, text))
 }

@@ -89,6 +89,8 @@ pub(super) const CLUSTER: Schema = Schema {
         "joinTokenFile",
         "remoteExec",
         "streamDrainTimeout",
+        "registrationTtl",
+        "leaderTtl",
         "credentialsFile",
         "caFile",
         "certFile",
@@ -120,7 +122,7 @@ const fn key(name: &'static str, variable: &'static str, flag: &'static str) -> 
 }
 
 /// All configuration keys, in the order of the documentation.
-pub(super) const KEYS: [&Key; 63] = [
+pub(super) const KEYS: [&Key; 65] = [
     &key("node", "BARGEE_NODE", "--node"),
     &key("engine", "BARGEE_ENGINE", "--engine"),
     &key("engineUrl", "BARGEE_ENGINE_URL", "--engine-url"),
@@ -175,6 +177,8 @@ pub(super) const KEYS: [&Key; 63] = [
     &key("cluster.joinTokenFile", "BARGEE_CLUSTER_JOIN_TOKEN_FILE", ""),
     &key("cluster.remoteExec", "BARGEE_CLUSTER_REMOTE_EXEC", ""),
     &key("cluster.streamDrainTimeout", "BARGEE_CLUSTER_STREAM_DRAIN_TIMEOUT", ""),
+    &key("cluster.registrationTtl", "BARGEE_CLUSTER_REGISTRATION_TTL", ""),
+    &key("cluster.leaderTtl", "BARGEE_CLUSTER_LEADER_TTL", ""),
     &key("cluster.credentialsFile", "BARGEE_CLUSTER_CREDENTIALS_FILE", ""),
     &key("cluster.caFile", "BARGEE_CLUSTER_CA_FILE", ""),
     &key("cluster.certFile", "BARGEE_CLUSTER_CERT_FILE", ""),

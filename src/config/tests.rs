@@ -98,6 +98,8 @@ fn empty_config_uses_defaults() {
             "cluster.joinTokenFile=none",
             "cluster.remoteExec=true",
             "cluster.streamDrainTimeout=10s",
+            "cluster.registrationTtl=15s",
+            "cluster.leaderTtl=16s",
             "cluster.credentialsFile=none",
             "cluster.caFile=none",
             "cluster.certFile=none",
@@ -128,7 +130,8 @@ fn every_key_is_read_from_the_file() {
                 engineRecovery: {command: [sh, -c, 'a, b'], minInterval: 1h}\n\
                 cluster: {store: 'etcds://e:1', prefix: /p, roles: [coordinator, node], \
                 listen: '[::]:2', advertise: 'a.b:1', joinTokenFile: none, remoteExec: false, \
-                streamDrainTimeout: 1m, credentialsFile: /u, caFile: /ca, certFile: /c, \
+                streamDrainTimeout: 1m, registrationTtl: 7s, leaderTtl: 8s, \
+                credentialsFile: /u, caFile: /ca, certFile: /c, \
                 keyFile: /k}\ncontroller: {localApiPort: none, \
                 rebootCommand: [reboot, -f], remoteExec: false}\n\
                 alerts: {url: 'https://u:secret@h:8/secret?secret', urlFile: none, \
@@ -198,6 +201,8 @@ fn every_key_is_read_from_the_file() {
             "cluster.joinTokenFile=none",
             "cluster.remoteExec=false",
             "cluster.streamDrainTimeout=60s",
+            "cluster.registrationTtl=7s",
+            "cluster.leaderTtl=8s",
             "cluster.credentialsFile=/u",
             "cluster.caFile=/ca",
             "cluster.certFile=/c",
@@ -322,7 +327,7 @@ fn every_key_has_a_variable_and_common_keys_have_flags() {
         "cluster.roles" => "node",
         "cluster.listen" | "cluster.advertise" => "[::1]:2",
         "api.clusterTls" | "cluster.remoteExec" | "controller.remoteExec" => "false",
-        "cluster.streamDrainTimeout" => "1s",
+        "cluster.streamDrainTimeout" | "cluster.registrationTtl" | "cluster.leaderTtl" => "5s",
         _ => "/x",
     };
     let environment = KEYS.map(|key| (key.variable, value(key)));
@@ -615,6 +620,7 @@ fn rejects_invalid_and_conflicting_cluster_settings() {
         ("roles: coordinator, advertise: 'a:1'", "[::]:1", "cluster.advertise has the port"),
         ("roles: coordinator, joinTokenFile: /t", "none", "cluster.joinTokenFile is for nodes"),
         ("streamDrainTimeout: 2h", "none", "c.yaml:1: cluster.streamDrainTimeout: must be"),
+        ("leaderTtl: 4s", "none", "c.yaml:1: cluster.leaderTtl: must be"),
         ("keyFile: /k", "none", "cluster.certFile and cluster.keyFile must be set together"),
         ("keyFile: /k, certFile: /c", "none", "cluster.certFile requires an etcds://"),
         ("roles: coordinator, caFile: /c", "none", "cluster.caFile requires an etcds://"),
@@ -623,6 +629,16 @@ fn rejects_invalid_and_conflicting_cluster_settings() {
         let errors = load_from(&file, &[], &Flags::default()).unwrap_err();
         assert!(matches!(&errors[..], [only] if only.starts_with(error)), "{keys}: {errors:?}");
     }
+}
+
+#[test]
+fn lease_ttls_set_the_cluster_timing() {
+    let file = "cluster: {registrationTtl: 7s, leaderTtl: 8s}";
+    let timing = load_from(file, &[], &Flags::default()).unwrap().0.cluster.timing();
+    assert_eq!(
+        [timing.service_ttl.0, timing.takeover.0, timing.leader_ttl.0],
+        [7_000, 7_000, 8_000]
+    );
 }
 
 #[test]

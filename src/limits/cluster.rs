@@ -114,6 +114,11 @@ pub const SETUP_LOCK_MS: u64 = 40_000;
 pub const STREAM_DRAIN_DEFAULT_MS: u64 = 10_000;
 /// Maximum value of `cluster.streamDrainTimeout`.
 pub const STREAM_DRAIN_MAX_MS: u64 = 3_600_000;
+/// Minimum value of `cluster.registrationTtl` and `cluster.leaderTtl`. A lease is renewed after a
+/// third of its TTL, and the rest must outlast [`CLUSTER_STORE_TIMEOUT_MS`].
+pub const COORDINATOR_TTL_MIN_MS: u64 = 5_000;
+/// Maximum value of `cluster.registrationTtl` and `cluster.leaderTtl`.
+pub const COORDINATOR_TTL_MAX_MS: u64 = 300_000;
 /// How long a stopping agent waits for its coordinator role to unregister and finish its requests.
 pub const COORDINATOR_STOP_MS: u64 = 3_000;
 /// The delay before a node first tries to reconnect to a coordinator. It doubles each time.

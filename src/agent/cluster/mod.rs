@@ -86,7 +86,7 @@ impl Roles {
     /// fails if an agent that is only a coordinator cannot open its port or its files.
     pub fn prepare(config: &Config, server: &mut ServerOptions) -> Result<Self, AgentError> {
         let (platform, timing): (Arc<dyn Platform>, _) =
-            (Arc::new(SystemPlatform::new()?), timing()?);
+            (Arc::new(SystemPlatform::new()?), timing(config)?);
         let identity = IdentityFile::open(&config.data_dir.value).map(Arc::new).map_err(|error| {
             format!("{error}; repair or delete it, restart the agent, and join again if needed")
         });
@@ -386,11 +386,11 @@ fn config_error(cause: impl std::fmt::Display) -> AgentError {
 }
 
 /// Returns the intervals and timeouts of cluster mode. Only a debug build for tests can override
-/// them from the environment.
-fn timing() -> Result<ClusterTiming, AgentError> {
+/// all of them from the environment.
+fn timing(config: &Config) -> Result<ClusterTiming, AgentError> {
     #[cfg(all(feature = "testkit", debug_assertions))]
     if let Ok(text) = std::env::var(crate::testkit::timing::CLUSTER_VARIABLE) {
         return crate::testkit::timing::decode_cluster(&text).map_err(AgentError::Config);
     }
-    Ok(ClusterTiming::DEFAULT)
+    Ok(config.cluster.timing())
 }

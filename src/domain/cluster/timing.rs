@@ -34,7 +34,7 @@ pub struct ClusterTiming {
 }
 
 impl ClusterTiming {
-    /// The TTLs and intervals that a release build uses.
+    /// The TTLs and intervals that apply unless the configuration sets them.
     pub const DEFAULT: Self = Self {
         heartbeat: Millis::seconds(30),
         min_heartbeat_ttl: Millis::seconds(30),
