@@ -3843,6 +3843,20 @@ paths:
         "431": {$ref: "#/components/responses/431"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/debug/memory:
+    get:
+      description: >-
+        Returns the statistics of the agent's allocator. Requires the `debug` setting.
+      responses:
+        "200":
+          description: The memory usage.
+          content: {application/json: {schema: {$ref: "#/components/schemas/AgentMemory"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
   /v1/debug/profile:
     get:
       description: Samples the agent's running threads. Requires the `debug` setting.

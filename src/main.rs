@@ -20,6 +20,9 @@ use bargee::telemetry::log::Logger;
 use bargee::telemetry::log::file::LogFile;
 use bargee::telemetry::sentry::{self, ErrorReporter};
 
+#[global_allocator]
+static ALLOCATOR: ffi::CountingAllocator = ffi::CountingAllocator;
+
 fn main() -> ExitCode {
     ffi::use_one_arena();
     ffi::use_small_stacks();

@@ -97,6 +97,7 @@ pub fn streaming(
             return Ok(());
         }
         Threads => debug::threads(context)?,
+        Memory => debug::memory(context)?,
         Profile { seconds } => debug::profile(context, seconds)?,
     };
     context.send_reply(reply);

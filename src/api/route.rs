@@ -131,6 +131,8 @@ pub enum StreamingRoute {
     Setup(SetupRoute),
     /// Dump the stacks of the agent's threads.
     Threads,
+    /// Read the statistics of the agent's allocator.
+    Memory,
     /// Sample a CPU profile of the agent.
     Profile {
         seconds: u64,
@@ -184,7 +186,7 @@ impl Route {
             Unary(Live | Ready | Metrics | Status | Version | ListJournal | ShowJournalEntry(_))
                 | Unary(Audit | Coordinator(_))
                 | Ui(_)
-                | Streaming(Threads | Profile { .. } | CoordinatorStream(_))
+                | Streaming(Threads | Memory | Profile { .. } | CoordinatorStream(_))
         )
     }
 
@@ -196,7 +198,7 @@ impl Route {
             Unary(Live | Ready | Metrics | Status | Version | Config | RotateToken(_))
                 | Unary(Audit | Coordinator(_))
                 | Ui(_)
-                | Streaming(Threads | Profile { .. } | CoordinatorStream(_) | Setup(_))
+                | Streaming(Threads | Memory | Profile { .. } | CoordinatorStream(_) | Setup(_))
         )
     }
 
@@ -331,6 +333,7 @@ fn local_route(
             ("POST", Unary(RotateToken(role)))
         }
         ["v1", "debug", "threads"] => ("GET", Streaming(Threads)),
+        ["v1", "debug", "memory"] => ("GET", Streaming(Memory)),
         ["v1", "debug", "profile"] => ("GET", profile(query)?),
         ["v1", "deploy", "models:apply" | "knowledge:apply"] => {
             let dry_run = query.flag("dryRun")?;

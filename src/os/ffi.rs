@@ -1,8 +1,10 @@
-//! Operations that have no safe Rust API: allocator settings, the terminal size, the clock's NTP
-//! status, the sender of socket data, process descriptors, and capturing another thread's stack.
+//! Operations that have no safe Rust API: allocator settings and statistics, the terminal size, the
+//! clock's NTP status, the sender of socket data, process descriptors, and capturing another
+//! thread's stack.
 //! This is the only file in which `unsafe` is allowed.
 #![allow(unsafe_code)]
 
+use std::alloc::{GlobalAlloc, Layout, System};
 use std::env;
 use std::ffi::{OsString, c_int, c_void};
 use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
@@ -42,6 +44,52 @@ pub fn release_free_memory() {
     // SAFETY: `malloc_trim` is thread-safe and does not touch memory that is in use.
     unsafe {
         libc::malloc_trim(0);
+    }
+}
+
+/// The system's allocator, with counters for `bargee debug memory`. musl keeps no statistics.
+pub struct CountingAllocator;
+
+static HEAP_BYTES: AtomicUsize = AtomicUsize::new(0);
+static PEAK_HEAP_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// Returns the bytes that are allocated through [`CountingAllocator`] now, and their maximum so far.
+pub(crate) fn heap_bytes() -> (u64, u64) {
+    let now = HEAP_BYTES.load(Ordering::Relaxed);
+    (now as u64, PEAK_HEAP_BYTES.load(Ordering::Relaxed).max(now) as u64)
+}
+
+/// Counts that `block` has grown or shrunk, unless its allocation has failed. Returns `block`.
+fn count_allocation(block: *mut u8, old_bytes: usize, new_bytes: usize) -> *mut u8 {
+    if !block.is_null() {
+        let change = new_bytes.wrapping_sub(old_bytes);
+        let total = HEAP_BYTES.fetch_add(change, Ordering::Relaxed).wrapping_add(change);
+        // Reading first avoids a second atomic write for nearly all allocations.
+        if total > PEAK_HEAP_BYTES.load(Ordering::Relaxed) {
+            PEAK_HEAP_BYTES.fetch_max(total, Ordering::Relaxed);
+        }
+    }
+    block
+}
+
+// SAFETY: each method passes its arguments to `System` and returns its result, and the counting
+// neither allocates nor panics.
+unsafe impl GlobalAlloc for CountingAllocator {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        count_allocation(unsafe { System.alloc(layout) }, 0, layout.size())
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        count_allocation(unsafe { System.alloc_zeroed(layout) }, 0, layout.size())
+    }
+
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
+        count_allocation(unsafe { System.realloc(block, layout, bytes) }, layout.size(), bytes)
+    }
+
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        HEAP_BYTES.fetch_sub(layout.size(), Ordering::Relaxed);
+        unsafe { System.dealloc(block, layout) }
     }
 }
 

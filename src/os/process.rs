@@ -29,6 +29,11 @@ pub fn usage() -> ProcessUsage {
     }
 }
 
+/// Returns the resident memory of this process that no file backs, in bytes.
+pub fn anonymous_bytes() -> Option<u64> {
+    status_field(&fs::read_to_string("/proc/self/status").ok()?, "RssAnon:").map(|kib| kib << 10)
+}
+
 fn status_field(status: &str, name: &str) -> Option<u64> {
     let line = status.lines().find_map(|line| line.strip_prefix(name))?;
     line.split_whitespace().next()?.parse().ok()

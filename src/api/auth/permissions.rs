@@ -44,7 +44,7 @@ fn streaming(route: &StreamingRoute) -> Role {
         Events(_) | Inventory(ListImages | ListVolumes(_)) => Role::ReadOnly,
         Logs(_) | CombinedLogs(_) | Exec(_) | Attach(_) | Output { .. } => Role::Admin,
         Inventory(_) | Provision | Deprovision | Setup(_) => Role::Admin,
-        Threads | Profile { .. } => Role::Admin,
+        Threads | Memory | Profile { .. } => Role::Admin,
     }
 }
 

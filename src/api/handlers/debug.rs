@@ -1,5 +1,5 @@
-//! Handlers that dump the stacks of the agent's threads and sample a CPU profile. Addresses are
-//! offsets in the executable, and can be resolved to names with the unstripped build.
+//! Handlers for the agent's thread stacks, CPU profile and memory usage. Addresses are offsets in
+//! the executable, and can be resolved to names with the unstripped build.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::api::context::RequestContext;
 use crate::api::error::{ApiError, ApiResult, Code};
 use crate::api::http::response::Reply;
-use crate::api::wire::{StackSample, ThreadSamples};
+use crate::api::wire::{AgentMemory, StackSample, ThreadSamples};
 use crate::limits::{PROFILE_STACKS, PROFILE_STEP_MS};
 use crate::os::process::{self, Thread};
 use crate::os::{clock, ffi};
@@ -50,6 +50,14 @@ pub fn profile(context: &RequestContext, seconds: u64) -> ApiResult<Reply> {
     let stack =
         |((thread, frames), samples)| StackSample { thread, frames, samples, ..Default::default() };
     Ok(Reply::ok(&ThreadSamples { rounds, items: counts.into_iter().map(stack).collect() }))
+}
+
+/// Returns the allocator's statistics. Fails unless `debug` is enabled in the configuration.
+pub fn memory(context: &RequestContext) -> ApiResult<Reply> {
+    require_debug_enabled(context)?;
+    let (heap_bytes, peak_heap_bytes) = ffi::heap_bytes();
+    let anonymous_bytes = process::anonymous_bytes();
+    Ok(Reply::ok(&AgentMemory { heap_bytes, peak_heap_bytes, anonymous_bytes }))
 }
 
 fn require_debug_enabled(context: &RequestContext) -> ApiResult<()> {

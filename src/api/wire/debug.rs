@@ -1,4 +1,4 @@
-//! JSON types for thread dumps and CPU profiles of the agent.
+//! JSON types for thread dumps, CPU profiles and memory statistics of the agent.
 
 use serde::{Deserialize, Serialize};
 
@@ -32,4 +32,18 @@ pub struct StackSample {
     pub samples: u64,
     /// Stack frames as addresses in the executable, innermost first.
     pub frames: Vec<u64>,
+}
+
+/// The agent's own memory usage.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct AgentMemory {
+    /// Bytes that are allocated on the heap, without those of C libraries such as SQLite.
+    pub heap_bytes: u64,
+    /// The maximum of `heapBytes` since the agent started.
+    pub peak_heap_bytes: u64,
+    /// Resident bytes that no file backs: all heaps, the allocator's free memory, and stacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anonymous_bytes: Option<u64>,
 }

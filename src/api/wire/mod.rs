@@ -45,7 +45,7 @@ pub use cluster::{
 pub use common::{List, MessageResponse};
 pub use config::Settings;
 pub use controller::{ControllerFailure, ControllerStatus, ProvisionBody, RejectedMicroservice};
-pub use debug::{StackSample, ThreadSamples};
+pub use debug::{AgentMemory, StackSample, ThreadSamples};
 pub use deploy::{
     Applied, AppliedRegistry, AppliedWorkload, ApplyBody, ApplyFile, FieldChange, InstanceCounts,
     NodesChanged,

@@ -33,7 +33,7 @@ fn schemas() -> BTreeMap<String, Schema> {
         InitBody JoinBody
     }
     add! { settings.for_serialize() =>
-        ApiTokenInfo AuditEntry CreatedJoinToken JoinTokenInfo
+        AgentMemory ApiTokenInfo AuditEntry CreatedJoinToken JoinTokenInfo
         Accepted Applied CatalogItem ClusterAccepted ClusterExport ClusterInfo ClusterNode
         ClusterRollout DrainedInstance ErrorBody ExecResult ExecSession HealthResponse HistoryEntry
         Image JournalEntry ClusterJournalEntry LoginCode MessageResponse NodeResources OutputEvent Pool

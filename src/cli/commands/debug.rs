@@ -1,17 +1,18 @@
-//! Implements `bargee debug`, which shows the agent's thread stacks or a CPU profile. The agent
-//! reports raw addresses; this command resolves them with the symbols of an unstripped build, which
-//! does not have to be on the device.
+//! Implements `bargee debug`, which shows the agent's thread stacks, a CPU profile or its memory
+//! usage. The agent reports raw addresses; this command resolves them with the symbols of an
+//! unstripped build, which does not have to be on the device.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{env, fs, process};
 
 use crate::api::http::query::encode;
-use crate::api::wire::{StackSample, ThreadSamples};
+use crate::api::wire::{AgentMemory, StackSample, ThreadSamples};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Result};
 use crate::cli::output::Format;
 use crate::limits;
+use crate::util::human;
 
 const MAX_FUNCTIONS_LISTED: usize = 30;
 
@@ -23,10 +24,18 @@ that has bargee-ARCH.debug from the same build:
   bargee debug profile -o json > profile.json
   bargee debug profile --from profile.json --symbols bargee-aarch64.debug";
 
-/// Show the agent's thread stacks or a CPU profile
+/// Show the agent's thread stacks, a CPU profile or its memory usage
 #[derive(clap::Subcommand)]
 #[command(after_help = HELP)]
 pub(crate) enum Command {
+    #[command(flatten)]
+    Stacks(StackCommand),
+    /// Show how much memory the agent has allocated
+    Memory,
+}
+
+#[derive(clap::Subcommand)]
+pub(crate) enum StackCommand {
     /// Show the current stack of each thread
     Threads(Source),
     /// Sample the threads and show where they spend their time
@@ -51,13 +60,35 @@ pub(crate) struct Source {
 
 impl Command {
     pub(crate) fn validate(&self, format: Option<Format>) -> Result<(), &'static str> {
-        if self.source().symbols.is_some() && format.is_some_and(Format::is_structured) {
+        if let Self::Stacks(command) = self
+            && command.source().symbols.is_some()
+            && format.is_some_and(Format::is_structured)
+        {
             return Err("'--symbols' cannot be used with JSON or YAML output");
         }
         Ok(())
     }
 
     pub(crate) fn run(self, cx: &mut Context) -> Result {
+        match self {
+            Self::Stacks(command) => command.run(cx),
+            Self::Memory => print_memory(cx),
+        }
+    }
+}
+
+fn print_memory(cx: &mut Context) -> Result {
+    let memory: AgentMemory = cx.get("/v1/debug/memory")?;
+    let mut fields = vec![
+        ("Heap:", human::bytes(memory.heap_bytes)),
+        ("Peak heap:", human::bytes(memory.peak_heap_bytes)),
+    ];
+    fields.extend(memory.anonymous_bytes.map(|bytes| ("Anonymous:", human::bytes(bytes))));
+    cx.print_data_or_fields(&memory, fields)
+}
+
+impl StackCommand {
+    fn run(self, cx: &mut Context) -> Result {
         let stacks = self.load_stacks(cx)?;
         if cx.format.is_structured() {
             return cx.print_data(&stacks);

@@ -235,6 +235,11 @@ fn debug_commands_need_opt_in_and_resolve_symbol_names() {
         }
         profile.join().unwrap().out
     });
+    // The parsed manifests have been freed again.
+    let memory = device.cli(&["debug", "memory", "-o", "json"]).out;
+    let memory: bargee::api::wire::AgentMemory = serde_json::from_str(&memory).unwrap();
+    assert!(0 < memory.heap_bytes && memory.heap_bytes < memory.peak_heap_bytes, "{memory:?}");
+    assert!(memory.peak_heap_bytes < 64 << 20, "{memory:?}");
     device.sigterm();
     crate::support::agent::write_file(&device.path("profile"), saved.as_bytes());
     let (from, symbols) = (device.path("profile"), env!("CARGO_BIN_EXE_bargee"));
