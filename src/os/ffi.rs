@@ -53,7 +53,7 @@ pub struct CountingAllocator;
 static HEAP_BYTES: AtomicUsize = AtomicUsize::new(0);
 static PEAK_HEAP_BYTES: AtomicUsize = AtomicUsize::new(0);
 
-/// Returns the bytes that are allocated through [`CountingAllocator`] now, and their maximum so far.
+/// Returns the bytes that are allocated through [`CountingAllocator`] now, and their peak.
 pub(crate) fn heap_bytes() -> (u64, u64) {
     let now = HEAP_BYTES.load(Ordering::Relaxed);
     (now as u64, PEAK_HEAP_BYTES.load(Ordering::Relaxed).max(now) as u64)

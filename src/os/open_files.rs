@@ -1,5 +1,5 @@
 //! Finds the processes that have a file below a directory open for writing, in any mount namespace.
-//! Reads only `/proc` and never follows a descriptor, so a mount that hangs cannot block the search.
+//! Reads only `/proc` and never follows a descriptor, so a hanging mount cannot block the search.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -85,7 +85,7 @@ pub fn find_conflict<E>(
 }
 
 /// Returns the engine's names of the volumes that no process outside a running container may write
-/// to when the workload starts. A volume that is a host directory is meant to be shared with the host.
+/// to when the workload starts. A volume that is a host directory is shared on purpose.
 pub fn private_volumes(manifest: &WorkloadManifest) -> impl Iterator<Item = String> {
     let mounts = manifest.spec.mounts.iter();
     mounts
