@@ -33,6 +33,7 @@ const LAYERS: &[(&str, &[&str])] = &[
             "limits",
             "util",
             "os",
+            "yaml",
             "domain",
             "telemetry",
             "config",
