@@ -3966,6 +3966,31 @@ components:
         - ok
         - starting
         - degraded
+    AgentMemory:
+      description: The agent's own memory usage.
+      type: object
+      properties:
+        anonymousBytes:
+          description: "Resident bytes that no file backs: all heaps, the allocator's free memory, and stacks."
+          type: integer
+          format: uint64
+          minimum: 0
+        heapBytes:
+          description: >-
+            Bytes that are allocated on the heap, without those of C libraries such as
+            SQLite.
+          type: integer
+          format: uint64
+          minimum: 0
+        peakHeapBytes:
+          description: The maximum of `heapBytes` since the agent started.
+          type: integer
+          format: uint64
+          minimum: 0
+      additionalProperties: false
+      required:
+        - heapBytes
+        - peakHeapBytes
     ApiTokenInfo:
       description: A named API token, without its secret.
       type: object
@@ -4162,7 +4187,7 @@ components:
           items:
             type: string
         client:
-          description: The client's address, `socket`, `bargee ui` or `coordinator`.
+          description: The client's address, `socket`, `bargee ui`, `coordinator` or `controller`.
           type: string
         coordinator:
           description: In the cluster's log, the address of the coordinator that served the request.
@@ -4184,7 +4209,7 @@ components:
           maximum: 65535
           minimum: 0
         user:
-          description: "The requesting user: `token:NAME`, `file:` and the start of the SHA-256 of a token from a token file, `uid:` and the user ID of a client of the socket, `coordinator`, or `anonymous`."
+          description: "The requesting user: `token:NAME`, `file:` and the start of the SHA-256 of a token from a token file, `uid:` and the user ID of a client of the socket, `coordinator`, `controller`, or `anonymous`."
           type: string
       additionalProperties: false
       required:
@@ -4757,20 +4782,35 @@ components:
         - summary
         - workloads
     ClusterResources:
-      description: The CPU and memory capacity of a node or pool, and how much of it is reserved.
+      description: The capacity of a node or pool, and how much of it is reserved.
       type: object
       properties:
         allocatedCpus:
           description: Number of CPUs that cluster workloads reserve exclusively.
           type: number
           format: double
+        allocatedGpus:
+          description: Number of GPUs that cluster workloads reserve.
+          type: integer
+          format: uint64
+          minimum: 0
         allocatedMemory:
           description: Memory that cluster workloads reserve, in bytes.
           type: integer
           format: uint64
           minimum: 0
+        allocatedStorage:
+          description: Storage that cluster workloads reserve, in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
         cpus:
           description: Number of CPUs.
+          type: integer
+          format: uint64
+          minimum: 0
+        gpus:
+          description: Number of GPUs that workloads may reserve.
           type: integer
           format: uint64
           minimum: 0
@@ -4783,8 +4823,23 @@ components:
           description: Number of CPUs that non-cluster workloads reserve exclusively.
           type: number
           format: double
+        otherGpus:
+          description: Number of GPUs that non-cluster workloads reserve.
+          type: integer
+          format: uint64
+          minimum: 0
         otherMemory:
           description: Memory that non-cluster workloads reserve, in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
+        otherStorage:
+          description: Storage that non-cluster workloads reserve, in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
+        storage:
+          description: Total storage that workloads may reserve, in bytes.
           type: integer
           format: uint64
           minimum: 0
@@ -4796,6 +4851,12 @@ components:
         - allocatedMemory
         - otherCpus
         - otherMemory
+        - gpus
+        - allocatedGpus
+        - otherGpus
+        - storage
+        - allocatedStorage
+        - otherStorage
     ClusterRole:
       description: A role of an agent in a cluster.
       type: string
@@ -6195,7 +6256,7 @@ components:
           type: boolean
       additionalProperties: false
     NodeResources:
-      description: The device's CPU and memory capacity, and how workloads use it.
+      description: The device's capacity, and how workloads use it.
       type: object
       properties:
         cpus:
@@ -6215,8 +6276,18 @@ components:
             Whether the agent was asked to reapply container limits that differ from their
             spec and to rewrite damaged rows in the store.
           type: boolean
+        gpus:
+          description: The CDI names of the GPUs that workloads may reserve.
+          type: array
+          items:
+            type: string
         memory:
           description: Total memory that workloads may reserve, in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
+        storage:
+          description: Total storage that workloads may reserve, in bytes.
           type: integer
           format: uint64
           minimum: 0
@@ -6233,6 +6304,8 @@ components:
       required:
         - cpus
         - memory
+        - gpus
+        - storage
         - used
         - workloads
         - differences
@@ -6262,6 +6335,11 @@ components:
           description: Sum of the CPU limits, excluding workloads without a limit.
           type: number
           format: double
+        gpus:
+          description: Number of GPUs that workloads reserve.
+          type: integer
+          format: uint64
+          minimum: 0
         memory:
           description: Sum of the memory limits in bytes, excluding workloads without a limit.
           type: integer
@@ -6272,12 +6350,19 @@ components:
           type: integer
           format: uint64
           minimum: 0
+        storage:
+          description: Sum of the storage reservations, in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
       additionalProperties: false
       required:
         - memoryReservation
         - memory
         - cpus
         - boundCpus
+        - gpus
+        - storage
     NodeWorkload:
       description: The limits and reservations of one workload.
       type: object
@@ -6292,6 +6377,11 @@ components:
         cpuset:
           description: The CPUs on which the workload may run, such as `0-1,3`.
           type: string
+        gpus:
+          description: The CDI names of the GPUs that are assigned to the workload's container.
+          type: array
+          items:
+            type: string
         memory:
           description: The workload's memory limit, in bytes.
           type: integer
@@ -6305,6 +6395,11 @@ components:
         name:
           description: The workload's `application/name`.
           type: string
+        storage:
+          description: The workload's storage reservation, in bytes.
+          type: integer
+          format: uint64
+          minimum: 0
       additionalProperties: false
       required:
         - name
@@ -6562,6 +6657,7 @@ components:
         - `WaitingForDependents`: A stop, removal or update waits for dependent workloads.
         - `WaitingForRemoval`: A previous workload with this name, network or anonymous volumes is not removed yet.
         - `WaitingForHostPort`: Another workload has not released a host port yet.
+        - `WaitingForGpu`: Too few GPUs are free, or another workload has not released one yet.
         - `TakingSnapshot`: An update is copying the mounts in `update.snapshot`, or checking the space for the copy.
         - `RestoringSnapshot`: A rollback is restoring the mounts in `update.snapshot`.
         - `SnapshotRestoreFailed`: A snapshot could not be restored, so no container starts; the restore is retried.
@@ -6569,7 +6665,7 @@ components:
         - `StaleMount`: A mount source or device was replaced on the host, and the container still has the old one.
         - `VolumeNotFound`: An external volume does not exist.
         - `SecretMissing`: A secret that the workload refers to does not exist. A container that runs keeps running.
-        - `DataInUse`: A container or process outside bargee writes to the workload's data, or belongs to its Compose project.
+        - `DataInUse`: A process outside bargee writes to the workload's data, or runs in its Compose project.
         - `PolicyViolation`: The device's `policy` forbids the container's access to the host.
         - `ForeignContainer`: The workload's container was created by an agent with a different database.
         - `EngineReplaced`: The engine was replaced and does not have the workload's container.
@@ -6619,6 +6715,7 @@ components:
         - WaitingForDependents
         - WaitingForRemoval
         - WaitingForHostPort
+        - WaitingForGpu
         - TakingSnapshot
         - RestoringSnapshot
         - SnapshotRestoreFailed
@@ -6789,7 +6886,7 @@ components:
           description: The node's name.
           type: string
         resources:
-          description: The node's CPU and memory capacity, and how much of it is reserved.
+          description: The node's capacity, and how much of it is reserved.
           allOf:
             - $ref: "#/components/schemas/ClusterResources"
       additionalProperties: false
