@@ -198,12 +198,7 @@ impl Reconciler {
         self.schedule_requeue(uid);
         self.journal.resolve_finished_entries(&mut self.cx, uid);
         self.cx.queue_flush_if_dirty(uid);
-        // Tell the prober which container to health check, on engines that do not run the checks.
-        if let Some(workload) = self.cx.workloads.get_mut(uid)
-            && workload.update_probe_target(self.cx.env.context())
-        {
-            self.cx.out.emit(Effect::Probe(uid.clone(), workload.probe_target().cloned()));
-        }
+        self.update_probe(uid);
         // A job that finishes frees its host ports without a change to the desired state.
         if self.cx.workloads.get(uid).is_some_and(Workload::has_released_ports) {
             self.sources.reconsider_rejected();
@@ -215,6 +210,15 @@ impl Reconciler {
         self.mode.update_drain_progress(&self.cx, uid);
         self.mark_successor(uid);
         self.auto_remove_one_off(uid);
+    }
+
+    /// Tells the prober which container to health check, on engines that do not run the checks.
+    fn update_probe(&mut self, uid: &Uid) {
+        if let Some(workload) = self.cx.workloads.get_mut(uid)
+            && workload.update_probe_target(self.cx.env.context())
+        {
+            self.cx.out.emit(Effect::Probe(uid.clone(), workload.probe_target().cloned()));
+        }
     }
 
     /// Queues the workload that waits to take over the volumes of the pruned workload `uid`, once
