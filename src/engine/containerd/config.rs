@@ -1,11 +1,11 @@
 //! Builds the CRI pod sandbox and container configurations for a workload. Performs no I/O.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use super::annotations::{self, Annotations};
 use super::convert::{CgroupDriver, Image};
 use super::hosts_file::Names;
+use super::networks::PodAddress;
 use super::wire::cri::{
     CdiDevice, ContainerConfig, ContainerMetadata, ImageSpec, KeyValue, LinuxContainerConfig,
     LinuxPodSandboxConfig, Mount, PodSandboxConfig, PodSandboxMetadata, PortMapping,
@@ -81,9 +81,12 @@ fn names(request: &NewContainer) -> Names {
 /// Asks CNI to give the pod sandbox this address. The sandbox's creation fails if it is taken.
 ///
 /// The CRI has no field for this. containerd copies the pod's UID verbatim into `CNI_ARGS`, a list
-/// separated by semicolons, from which the `host-local` plugin reads the argument `IP`.
-pub(super) fn request_address(sandbox: &mut PodSandboxConfig, address: IpAddr) {
-    sandbox.metadata.get_or_insert_default().uid.push_str(&format!(";IP={address}"));
+/// separated by semicolons, from which the `host-local` plugin reads `IP` and `bridge` reads `MAC`.
+pub(super) fn request_address(sandbox: &mut PodSandboxConfig, address: &PodAddress) {
+    let uid = &mut sandbox.metadata.get_or_insert_default().uid;
+    uid.push_str(&format!(";IP={}", address.ip));
+    // With another MAC address, peers cannot connect until their ARP entry expires.
+    uid.extend(address.mac.iter().map(|mac| format!(";MAC={mac}")));
 }
 
 fn sandbox_config(

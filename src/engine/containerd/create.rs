@@ -122,7 +122,7 @@ impl Containerd {
         let attempt = || {
             let mut sandbox = sandbox.clone();
             if let Some(address) = address.take() {
-                config::request_address(sandbox.config.get_or_insert_default(), address);
+                config::request_address(sandbox.config.get_or_insert_default(), &address);
             }
             create_sandbox_and_container(&self.client, rpc, sandbox, container.clone())
         };

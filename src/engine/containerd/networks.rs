@@ -31,25 +31,40 @@ pub(super) struct Networks {
     /// Held from listing the pods until their hosts files are written, so that an older list never
     /// overwrites a newer one.
     update_lock: Mutex<()>,
-    /// The ID and address of each workload's latest pod sandbox.
-    addresses: Mutex<BTreeMap<WorkloadKey, (String, IpAddr)>>,
+    /// The address of each workload's latest pod sandbox.
+    addresses: Mutex<BTreeMap<WorkloadKey, PodAddress>>,
+}
+
+/// The address of a pod sandbox on the CNI network.
+#[derive(Clone, Debug)]
+pub(super) struct PodAddress {
+    sandbox_id: String,
+    pub ip: IpAddr,
+    /// Set only once the sandbox has been stopped, because CNI does not check that a MAC address is
+    /// free.
+    pub mac: Option<String>,
 }
 
 impl Networks {
     /// Returns the address that the workload had last, as far as this process has seen.
-    pub fn last_address(&self, workload: &WorkloadKey) -> Option<IpAddr> {
-        self.addresses.lock().get(workload).map(|(_, address)| *address)
+    pub fn last_address(&self, workload: &WorkloadKey) -> Option<PodAddress> {
+        self.addresses.lock().get(workload).cloned()
     }
 
     /// Remembers and returns the address of a workload's pod sandbox, if it has one.
-    fn remember(&self, workload: &WorkloadKey, sandbox: &cri::PodSandboxStatus) -> Option<IpAddr> {
-        let address = sandbox.network.as_ref()?.ip.parse().ok()?;
+    fn remember(
+        &self,
+        workload: &WorkloadKey,
+        sandbox: &cri::PodSandboxStatus,
+        mac: Option<String>,
+    ) -> Option<IpAddr> {
+        let ip = sandbox.network.as_ref()?.ip.parse().ok()?;
         let mut addresses = self.addresses.lock();
         if addresses.len() >= MAX_ADDRESSES {
             addresses.clear();
         }
-        addresses.insert(workload.clone(), (sandbox.id.clone(), address));
-        Some(address)
+        addresses.insert(workload.clone(), PodAddress { sandbox_id: sandbox.id.clone(), ip, mac });
+        Some(ip)
     }
 }
 
@@ -73,11 +88,13 @@ impl Containerd {
     pub(super) fn leave_networks(&self, id: &str) -> EngineResult<()> {
         // Name resolution must never prevent a removal.
         let sandbox = self.client.sandbox_status(id).ok().flatten().unwrap_or_default();
+        let network = sandbox.network.as_ref().filter(|network| !network.ip.is_empty());
+        let mac = network.and_then(|_| self.client.sandbox_mac(id));
         remove::stop_sandbox(&self.client, id)?;
         let Some((owner, names)) = identify(&sandbox.labels, &sandbox.annotations) else {
             return Ok(());
         };
-        self.networks.remember(&owner.key, &sandbox);
+        self.networks.remember(&owner.key, &sandbox, mac);
         let rpc = Rpc::write("remove the host names of", owner.container_name.as_str(), "");
         if let Err(error) = self.update_hosts_files(&rpc, &owner.store, id, &names) {
             log::warn!("{error}");
@@ -133,13 +150,12 @@ impl Containerd {
             if state != cri::sandbox_state::READY || owner.store != *store {
                 continue;
             }
-            let known = self.networks.addresses.lock().get(&owner.key).cloned();
-            let address = match known {
-                Some((sandbox, address)) if sandbox == id => Some(address),
+            let address = match self.networks.last_address(&owner.key) {
+                Some(known) if known.sandbox_id == id => Some(known.ip),
                 _ if names.networks.is_empty() => None,
                 _ => {
                     let status = self.client.sandbox_status(&id)?;
-                    status.and_then(|status| self.networks.remember(&owner.key, &status))
+                    status.and_then(|status| self.networks.remember(&owner.key, &status, None))
                 }
             };
             pods.push(Pod { id, names, address });

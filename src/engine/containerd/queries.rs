@@ -12,6 +12,7 @@ use crate::domain::runtime::container::label;
 use crate::domain::runtime::{ContainerDetails, EngineError, EngineResult};
 
 const CONTAINER_STATUS: &str = "/runtime.v1.RuntimeService/ContainerStatus";
+const SANDBOX_STATUS: &str = "/runtime.v1.RuntimeService/PodSandboxStatus";
 const STATUS: &str = "/runtime.v1.RuntimeService/Status";
 
 impl Client {
@@ -108,11 +109,19 @@ impl Client {
 
     /// Returns the CRI status of a pod sandbox, or `None` if no sandbox has this ID.
     pub fn sandbox_status(&self, id: &str) -> EngineResult<Option<cri::PodSandboxStatus>> {
-        let method = "/runtime.v1.RuntimeService/PodSandboxStatus";
-        let rpc = Rpc::read("inspect sandbox", id, method);
+        let rpc = Rpc::read("inspect sandbox", id, SANDBOX_STATUS);
         let response =
             self.call::<cri::PodSandboxStatusResponse>(&rpc, &Id { id: id.to_owned() })?;
         Ok(not_found_as_none(&rpc, response)?.and_then(|response| response.status))
+    }
+
+    /// Returns the MAC address that CNI gave a pod sandbox, or `None` if it cannot be determined.
+    pub fn sandbox_mac(&self, id: &str) -> Option<String> {
+        let rpc = Rpc::read("inspect sandbox", id, SANDBOX_STATUS);
+        let request = cri::PodSandboxStatusRequest { pod_sandbox_id: id.to_owned(), verbose: true };
+        let response: cri::PodSandboxStatusResponse = self.request(&rpc, &request).ok()?;
+        let info: serde_json::Value = serde_json::from_str(response.info.get("info")?).ok()?;
+        info.pointer("/cniResult/Interfaces/eth0/Mac")?.as_str().map(str::to_owned)
     }
 
     /// Inspects a container by ID or name. If there is only a pod sandbox without a container, the

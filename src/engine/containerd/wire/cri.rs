@@ -136,11 +136,22 @@ pub struct RunPodSandboxRequest {
     pub runtime_handler: String,
 }
 
+/// The CRI request for the status of a pod sandbox.
+#[derive(Clone, PartialEq, Message)]
+pub struct PodSandboxStatusRequest {
+    #[prost(string, tag = "1")]
+    pub pod_sandbox_id: String,
+    #[prost(bool, tag = "2")]
+    pub verbose: bool,
+}
+
 /// The response of the CRI `PodSandboxStatus` call.
 #[derive(Clone, PartialEq, Message)]
 pub struct PodSandboxStatusResponse {
     #[prost(message, optional, tag = "1")]
     pub status: Option<PodSandboxStatus>,
+    #[prost(btree_map = "string, string", tag = "2")]
+    pub info: BTreeMap<String, String>,
 }
 
 /// The CRI status of a pod sandbox: its state, network address, labels and annotations.

@@ -35,6 +35,9 @@ fn name_and_address_survive_a_crash_an_update_and_a_rollback() {
     agent.deploy(&[serving("one")]);
     let first = agent.until_running(&["server"]).remove(0);
     until_served(&agent, "one");
+    let mac =
+        |agent: &Agent| agent.ok(&["exec", "server", "--", "cat", "/sys/class/net/eth0/address"]);
+    let first_mac = mac(&agent);
 
     agent.kill9_and_start();
     kill9(first.pid);
@@ -51,7 +54,7 @@ fn name_and_address_survive_a_crash_an_update_and_a_rollback() {
     let rolled_back = agent.until("server", "rolled back", |server| {
         server.full_state() == "Running(Ok)" && server.reason == Reason::RolledBack
     });
-    assert_eq!(rolled_back.ip_address, first.ip_address);
+    assert_eq!((rolled_back.ip_address, mac(&agent)), (first.ip_address, first_mac));
     until_served(&agent, "two");
 
     agent.kill9();
