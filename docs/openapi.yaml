@@ -6418,7 +6418,7 @@ components:
           type: string
         settings:
           description: >-
-            What the request has set, such as `cordoned`, `label site=oslo` or `env
+            The settings in the request, such as `cordoned`, `label site=oslo` or `env
             STORE_ID`.
           type: array
           items:

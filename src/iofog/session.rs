@@ -73,7 +73,7 @@ struct IncomingFrame {
     data: Option<Bytes>,
 }
 
-/// What the ioFog Controller has sent in a session.
+/// A message that the ioFog Controller has sent in a session.
 #[derive(PartialEq, Eq, Debug)]
 pub enum Incoming {
     /// The Controller is ready for output. May be repeated.

@@ -65,7 +65,7 @@ pub struct Applied {
 pub struct NodesChanged {
     /// A one-sentence summary.
     pub message: String,
-    /// What the request has set, such as `cordoned`, `label site=oslo` or `env STORE_ID`.
+    /// The settings in the request, such as `cordoned`, `label site=oslo` or `env STORE_ID`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub settings: Vec<String>,
     /// The workloads that gain or lose instances.

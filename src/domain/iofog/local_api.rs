@@ -131,9 +131,9 @@ mod tests {
     fn clients_cannot_use_up_the_connections_of_another_microservice() {
         let mut counts = ConnectionCounts::default();
         let mut fill = |client: Client| (0..1_000).filter(|_| counts.try_add(&client)).count();
-        let strangers = (0..=255).map(|last| Client::Unidentified([10, 0, 0, last].into()));
+        let unidentified = (0..=255).map(|last| Client::Unidentified([10, 0, 0, last].into()));
         assert_eq!(
-            strangers.map(&mut fill).sum::<usize>(),
+            unidentified.map(&mut fill).sum::<usize>(),
             limits::LOCAL_API_UNIDENTIFIED_CONNECTIONS
         );
         let [first, second] = ["a", "b"].map(|uid| Client::Microservice(Uid::new(uid)));

@@ -199,7 +199,7 @@ impl BlockingDependents {
     }
 }
 
-/// What a workload with `resources.gpus` is waiting for.
+/// The reason why a workload with `resources.gpus` is waiting.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum GpuWait {
     /// Enough GPUs that no other workload has reserved. The device has fewer than it had.

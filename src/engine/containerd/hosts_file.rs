@@ -118,7 +118,7 @@ mod tests {
         let pods = [
             pod(2, json!({"hostname": "till", "networks": networks, "extraHosts": extra_hosts})),
             pod(3, json!({"hostname": "pg", "networks": {"back": ["db", "cache"], "x": ["sql"]}})),
-            pod(4, json!({"networks": {"x": ["stranger"]}})),
+            pod(4, json!({"networks": {"x": ["outsider"]}})),
         ];
         let text = entries(&pods[0], &pods, || Ok([10, 0, 0, 1].into())).unwrap();
         let expected = [

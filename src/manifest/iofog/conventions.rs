@@ -27,7 +27,7 @@ const ROLE_NAMES: [(&str, Role); 3] = [
     ("nats.default.svc.bridge.local", Role::Nats),
 ];
 
-/// What a microservice does in an ioFog installation.
+/// The role of a microservice in an ioFog installation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Role {
     Router,

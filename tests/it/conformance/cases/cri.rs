@@ -236,12 +236,12 @@ pub fn hosts_file_follows_the_containers_on_the_same_network(engine: &EngineUnde
         lines.map(|line| line.split(' ').next().unwrap().to_owned()).collect::<Vec<_>>()
     };
     let address = |id| inspect_existing(engine, id).ip.unwrap();
-    let stranger = run(engine, &pod("stranger", "bargee-strangers"));
+    let outsider = run(engine, &pod("outsider", "bargee-others"));
     let mut peer = pod("followed", "bargee-peers");
     let first = run(engine, &peer);
     let first_address = address(&first);
     assert_eq!(resolve("followed"), [first_address.as_str()]);
-    assert_eq!(resolve("stranger"), [""; 0]);
+    assert_eq!(resolve("outsider"), [""; 0]);
     assert_eq!(engine.create(&peer).unwrap_err().kind, EngineErrorKind::NameConflict);
 
     // The first container still holds the address that the second one asks for.
@@ -252,7 +252,7 @@ pub fn hosts_file_follows_the_containers_on_the_same_network(engine: &EngineUnde
     assert_eq!(resolve("followed"), [second_address.as_str()]);
     engine.remove(second.as_str()).unwrap();
     assert_eq!(resolve("followed"), [""; 0]);
-    for id in [client, stranger] {
+    for id in [client, outsider] {
         engine.remove(id.as_str()).unwrap();
     }
 }
