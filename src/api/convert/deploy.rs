@@ -20,7 +20,7 @@ use crate::manifest::diff::{self, FieldChange};
 pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
     let mut warnings: Vec<_> =
         memory_overcommit_warning(backend, &changes.workloads).into_iter().collect();
-    warnings.extend(unresolved_aliases_warning(backend, &changes.workloads));
+    warnings.extend(network_isolation_warning(backend, &changes.workloads));
     warnings.extend(health_check_warnings(backend, changes));
     warnings.extend(ambiguous_name_warnings(backend, changes));
     for manifest in &changes.manifests {
@@ -162,14 +162,17 @@ pub fn changes_to_wire(changes: &Changes) -> wire::Applied {
     }
 }
 
-/// Returns a warning if an applied workload has network aliases but the engine is containerd, where
-/// aliases do not resolve.
-fn unresolved_aliases_warning(backend: &dyn StatusReader, applied: &[Applied]) -> Option<String> {
+/// Returns a warning if an applied workload names a network but the engine is containerd, where
+/// networks do not isolate.
+fn network_isolation_warning(backend: &dyn StatusReader, applied: &[Applied]) -> Option<String> {
     backend.status().engine_kind.filter(|kind| *kind == EngineKind::Containerd)?;
     let mut workloads = applied.iter().filter_map(|applied| backend.workload(&applied.uid));
-    workloads.find(|status| status.manifest.spec.network.attachments().next().is_some())?;
-    let text = "network aliases and workload names do not resolve on containerd; connect workloads \
-                through published ports";
+    workloads.find(|status| {
+        let mut networks = status.manifest.spec.network.attachments();
+        networks.any(|(key, network)| !network.is_application_network(key))
+    })?;
+    let text = "on containerd, networks decide which names resolve, but every container can reach \
+                every other one by its address";
     Some(text.to_owned())
 }
 
