@@ -26,6 +26,12 @@ const ROLE_NAMES: [(&str, Role); 3] = [
     ("service.local", Role::Router),
     ("nats.default.svc.bridge.local", Role::Nats),
 ];
+/// The setting for the groups that may ping. The SDKs use the name `iofog` only if it answers a
+/// ping, and only Docker lets any user ping by default.
+const PING_SYSCTL: &str = "net.ipv4.ping_group_range";
+/// The groups that may ping. The kernel rejects a range whose end is not mapped in the container's
+/// user namespace, which usually has 65,536 groups.
+const PING_GROUPS: &str = "0 65535";
 
 /// The role of a microservice in an ioFog installation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,6 +115,10 @@ impl<'a> Conventions<'a> {
             let shared = (IOFOG_NETWORK.to_owned(), Attachment { aliases, ..Default::default() });
             let own = (DEFAULT_NETWORK.to_owned(), Attachment::default());
             spec.network = Network::Attached([own, shared].into());
+            let sysctls = &mut spec.security_context_mut().sysctls;
+            if !sysctls.contains_key(PING_SYSCTL) {
+                sysctls.insert(PING_SYSCTL.to_owned(), PING_GROUPS.to_owned());
+            }
         }
         let json = render::manifest(&key, &labels, &spec).into();
         WorkloadManifest { key, labels, spec, json }

@@ -199,6 +199,7 @@ spec:
     EDGELET_SCOPE: managed
     EDGELET_ROLE: workload
     TZ: UTC
+  sysctls: {net.ipv4.ping_group_range: 0 65535}
   extraHosts: {IOFOG: 192.0.2.7, edgelet.default.svc.bridge.local: host-gateway}
   networks:
     default: {}
