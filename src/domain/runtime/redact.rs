@@ -13,6 +13,18 @@ use crate::domain::spec::Spec;
 use crate::limits;
 use crate::util::text::tail;
 
+/// The environment variables with which the agent tells an ioFog microservice its identity. Their
+/// values are not secret.
+pub const IDENTITY_VARIABLES: [&str; 7] = [
+    "SELFNAME",
+    "EDGELET_MICROSERVICE_UID",
+    "EDGELET_MICROSERVICE_NAME",
+    "EDGELET_APPLICATION_NAME",
+    "EDGELET_NODE_UID",
+    "EDGELET_SCOPE",
+    "EDGELET_ROLE",
+];
+
 /// Value of the `bargee.secrets` container label that marks every environment variable as secret,
 /// used when the list of variable names is too long for a label.
 const ALL: &str = "*";
@@ -42,10 +54,11 @@ const MIN_UNMARKED_SECRET_BYTES: usize = 6;
 /// Returns the value of the container label that lists the secret environment variables of `spec`,
 /// or `None` if there are none. These are the variables from files and secrets, and for a
 /// `source` that does not mark secrets also every variable whose value has at least
-/// `MIN_UNMARKED_SECRET_BYTES` bytes.
+/// `MIN_UNMARKED_SECRET_BYTES` bytes, except for a microservice's identity.
 pub fn secret_names(spec: &Spec, source: Source) -> Option<String> {
     let unmarked = spec.env.iter().filter_map(|(name, value)| {
-        (source.masks_env() && value.len() >= MIN_UNMARKED_SECRET_BYTES).then_some(name)
+        let may_be_secret = source.masks_env() && !IDENTITY_VARIABLES.contains(&name.as_str());
+        (may_be_secret && value.len() >= MIN_UNMARKED_SECRET_BYTES).then_some(name)
     });
     let names =
         spec.env_files.keys().chain(spec.env_secrets.keys()).chain(unmarked).map(String::as_str);
@@ -185,7 +198,8 @@ mod tests {
 
     #[test]
     fn longer_values_of_a_managed_workload_are_secret() {
-        let env = [("DEBUG", "true"), ("PW", "hunter2")].map(|(k, v)| (k.to_owned(), v.to_owned()));
+        let env = [("DEBUG", "true"), ("EDGELET_ROLE", "router"), ("PW", "hunter2")];
+        let env = env.map(|(k, v)| (k.to_owned(), v.to_owned()));
         let spec = Spec { env: env.into_iter().collect(), ..Spec::new("image") };
         assert_eq!(secret_names(&spec, Source::Managed).as_deref(), Some("PW"));
         assert_eq!(secret_names(&spec, Source::Local), None);

@@ -9,6 +9,7 @@ use serde_json::Value;
 use super::workload::names;
 use crate::domain::ids::{DnsLabel, Uid};
 use crate::domain::iofog::ControllerDefinitions;
+use crate::domain::runtime::redact::IDENTITY_VARIABLES;
 use crate::domain::spec::network::{DEFAULT_NETWORK, IOFOG_NETWORK};
 use crate::domain::spec::{Attachment, HostAddress, Network, StringMap, WorkloadManifest};
 use crate::limits::MANIFEST_NAME_BYTES;
@@ -82,32 +83,26 @@ impl<'a> Conventions<'a> {
         let (role, is_on_host) = (Role::of(json), spec.network == Network::Host);
         let is_system = role != Role::Workload || json["isSystem"] == true;
 
-        let variables = [
-            ("SELFNAME", uid.as_str()),
-            ("EDGELET_MICROSERVICE_UID", uid.as_str()),
-            ("EDGELET_MICROSERVICE_NAME", name),
-            ("EDGELET_APPLICATION_NAME", application),
-            ("EDGELET_NODE_UID", self.agent_uuid),
-            ("EDGELET_SCOPE", "managed"),
-            ("EDGELET_ROLE", role.as_str()),
-        ];
-        set_all(&mut spec.env, &variables);
+        let (id, node) = (uid.as_str(), self.agent_uuid);
+        let values: [&str; IDENTITY_VARIABLES.len()] =
+            [id, id, name, application, node, "managed", role.as_str()];
+        set_all(&mut spec.env, IDENTITY_VARIABLES.into_iter().zip(values));
         if !spec.env.contains_key("TZ") {
-            set_all(&mut spec.env, &[("TZ", "UTC")]);
+            set_all(&mut spec.env, [("TZ", "UTC")]);
         }
         let own_labels = [
             ("app.kubernetes.io/name", name),
-            ("app.kubernetes.io/instance", uid.as_str()),
+            ("app.kubernetes.io/instance", id),
             ("app.kubernetes.io/part-of", application),
             ("app.kubernetes.io/managed-by", "edgelet"),
-            ("edgelet.iofog.org/microservice-uid", uid.as_str()),
-            ("edgelet.iofog.org/node-uid", self.agent_uuid),
+            ("edgelet.iofog.org/microservice-uid", id),
+            ("edgelet.iofog.org/node-uid", node),
             ("edgelet.iofog.org/scope", "managed"),
             ("edgelet.iofog.org/role", role.as_str()),
             ("edgelet.iofog.org/system", &is_system.to_string()),
             ("edgelet.iofog.org/host-network", &is_on_host.to_string()),
         ];
-        set_all(&mut labels, &own_labels);
+        set_all(&mut labels, own_labels);
 
         self.add_hosts(&mut spec.security_context_mut().extra_hosts, is_on_host);
         if !is_on_host {
@@ -144,9 +139,9 @@ fn usable<'a>(name: &'a str, label: &'a DnsLabel) -> &'a str {
     if name.len() <= MANIFEST_NAME_BYTES && is_host_name(name) { name } else { label.as_str() }
 }
 
-fn set_all(map: &mut StringMap, pairs: &[(&str, &str)]) {
+fn set_all<'a>(map: &mut StringMap, pairs: impl IntoIterator<Item = (&'a str, &'a str)>) {
     for (key, value) in pairs {
-        map.insert((*key).to_owned(), (*value).to_owned());
+        map.insert(key.to_owned(), value.to_owned());
     }
 }
 
