@@ -1,6 +1,7 @@
 //! Decides what the local API answers to a microservice, and how many connections a client gets.
 
 use std::collections::BTreeMap;
+use std::mem::discriminant;
 use std::net::IpAddr;
 
 use serde_json::Value;
@@ -72,26 +73,28 @@ pub fn route(caller: &Uid, method: &str, target: &str, body: &[u8]) -> Result<Ro
 pub enum Client {
     /// The source address of a connection whose container is not known yet.
     Unidentified(IpAddr),
+    /// The source address of a connection that is from no running microservice, and waits in case
+    /// it is from one that is starting.
+    Waiting(IpAddr),
     /// The microservice whose container opened the connection.
     Microservice(Uid),
 }
 
-/// Counts the open connections of each client. Unidentified clients have a separate total, so they
-/// cannot use up the connections of microservices.
+/// Counts the open connections of each client. Each kind of client has a separate total, so other
+/// clients cannot use up the connections of microservices.
 #[derive(Debug, Default)]
 pub struct ConnectionCounts(BTreeMap<Client, usize>);
 
 impl ConnectionCounts {
     /// Counts a new connection. Returns false, and counts nothing, if that would exceed a limit.
     pub fn try_add(&mut self, client: &Client) -> bool {
-        let is_identified = |client: &Client| matches!(client, Client::Microservice(_));
-        let max_total = if is_identified(client) {
-            limits::LOCAL_API_CONNECTIONS
-        } else {
-            limits::LOCAL_API_UNIDENTIFIED_CONNECTIONS
+        let max_total = match client {
+            Client::Microservice(_) => limits::LOCAL_API_CONNECTIONS,
+            Client::Unidentified(_) | Client::Waiting(_) => {
+                limits::LOCAL_API_UNIDENTIFIED_CONNECTIONS
+            }
         };
-        let alike =
-            self.0.iter().filter(|(other, _)| is_identified(other) == is_identified(client));
+        let alike = self.0.iter().filter(|&(other, _)| discriminant(other) == discriminant(client));
         let fits = alike.map(|(_, count)| count).sum::<usize>() < max_total
             && self.0.get(client).is_none_or(|own| *own < limits::LOCAL_API_CONNECTIONS_PER_CLIENT);
         if fits {
@@ -131,11 +134,14 @@ mod tests {
     fn clients_cannot_use_up_the_connections_of_another_microservice() {
         let mut counts = ConnectionCounts::default();
         let mut fill = |client: Client| (0..1_000).filter(|_| counts.try_add(&client)).count();
-        let unidentified = (0..=255).map(|last| Client::Unidentified([10, 0, 0, last].into()));
-        assert_eq!(
-            unidentified.map(&mut fill).sum::<usize>(),
-            limits::LOCAL_API_UNIDENTIFIED_CONNECTIONS
-        );
+        // Each new connection starts as unidentified, so waiting ones must leave room for it.
+        for kind in [Client::Waiting, Client::Unidentified] {
+            let clients = (0..=255_u8).map(|last| kind(IpAddr::from([10, 0, 0, last])));
+            assert_eq!(
+                clients.map(&mut fill).sum::<usize>(),
+                limits::LOCAL_API_UNIDENTIFIED_CONNECTIONS
+            );
+        }
         let [first, second] = ["a", "b"].map(|uid| Client::Microservice(Uid::new(uid)));
         assert_eq!(
             [first.clone(), second].map(fill),

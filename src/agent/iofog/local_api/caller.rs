@@ -17,8 +17,14 @@ use crate::os::{cgroup, clock, sockets};
 /// Returns the microservice at the other end of `stream`, or `None` if the client is not one.
 ///
 /// A container can connect before the agent has learned its PID from the engine, so this waits for
-/// a limited time while any microservice has yet to run.
-pub fn identify(cache: &StatusCache, stream: &TcpStream, stop: &Cancel) -> Option<Uid> {
+/// a limited time while any microservice has yet to run. `may_wait` is called before each pause,
+/// and ends the search by returning false.
+pub fn identify(
+    cache: &StatusCache,
+    stream: &TcpStream,
+    stop: &Cancel,
+    mut may_wait: impl FnMut() -> bool,
+) -> Option<Uid> {
     let (client, server) = (stream.peer_addr().ok()?, stream.local_addr().ok()?);
     let deadline_ms = clock::boot_ms() + LOCAL_API_IDENTIFY_MS;
     loop {
@@ -35,6 +41,7 @@ pub fn identify(cache: &StatusCache, stream: &TcpStream, stop: &Cancel) -> Optio
         }
         if !may_be_starting
             || clock::boot_ms() >= deadline_ms
+            || !may_wait()
             || !stop.sleep(Duration::from_millis(LOCAL_API_IDENTIFY_POLL_MS))
         {
             return None;

@@ -131,13 +131,23 @@ impl Server {
         if tcp::is_from_other_machine(peer) {
             return Ok(());
         }
-        let Some(unidentified) = self.permit(Client::Unidentified(peer.ip())) else {
+        let Some(mut permit) = self.permit(Client::Unidentified(peer.ip())) else {
             return Ok(());
         };
         let server = Arc::clone(self);
         let serve = move || {
-            let caller = caller::identify(&server.context.status_cache, &stream, &server.stop);
-            drop(unidentified);
+            // A connection that waits must not keep running microservices from being identified.
+            let waiting = Client::Waiting(peer.ip());
+            let may_wait = || {
+                if permit.client != waiting {
+                    let Some(next) = server.permit(waiting.clone()) else { return false };
+                    permit = next;
+                }
+                true
+            };
+            let caller =
+                caller::identify(&server.context.status_cache, &stream, &server.stop, may_wait);
+            drop(permit);
             let Some(uid) = caller else {
                 return log::debug!("local API: refused {peer}, which is not a microservice");
             };
