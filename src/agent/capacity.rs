@@ -93,6 +93,8 @@ fn items<'a>(node: Option<&'a Node>, key: &'a str) -> impl Iterator<Item = Optio
 
 #[cfg(test)]
 mod tests {
+    use std::io::Write;
+
     use super::*;
 
     #[test]
@@ -110,7 +112,8 @@ mod tests {
             ("nvidia.yaml", nvidia),
             ("old.yaml.bak", "{kind: old.test/gpu, devices: [{name: '0'}]}"),
         ] {
-            fs::write(directory.path().join(name), content).unwrap();
+            let mut file = fs::File::create(directory.path().join(name)).unwrap();
+            file.write_all(content.as_bytes()).unwrap();
         }
         assert_eq!(
             find_gpus(&[directory.path(), Path::new("/nonexistent")]),

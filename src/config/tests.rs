@@ -115,35 +115,37 @@ fn empty_config_uses_defaults() {
     assert!(warnings.is_empty());
 }
 
+/// A configuration file that sets every key.
+const EVERY_KEY: &str = "node: n-1\nengine: docker\nengineUrl: unix:///d.sock\ndataDir: /d\n\
+    manifestsDir: /m\napi: {socket: /a.sock, group: g, listen: '[::]:1', \
+    hosts: 'a.b,c.d', public: health, tokenFile: /t, readTokenFile: /r, \
+    certFile: /c, keyFile: /k, clusterTls: false}\n\
+    workers: 8\n\
+    memory: 512Mi\ngpus: [a/gpu=0, a/gpu=1]\nstorage: 2Gi\nlog:\n  level: debug\n\
+    \x20 file: /l\n  maxSize: 64Ki\n  reconcileEvery: 100\n\
+    shutdown:\n  policy: drain\n  perContainer: 20s\n\
+    imageGc:\n  highThresholdPercent: 70\n  lowThresholdPercent: 60\n\
+    statsd: s:1\nsentryDsn: http://key@h:9/p/7\ndebug: true\n\
+    engineRecovery: {command: [sh, -c, 'a, b'], minInterval: 1h}\n\
+    cluster: {store: 'etcds://e:1', prefix: /p, roles: [coordinator, node], \
+    listen: '[::]:2', advertise: 'a.b:1', joinTokenFile: none, remoteExec: false, \
+    streamDrainTimeout: 1m, registrationTtl: 7s, leaderTtl: 8s, \
+    credentialsFile: /u, caFile: /ca, certFile: /c, \
+    keyFile: /k}\ncontroller: {localApiPort: none, \
+    rebootCommand: [reboot, -f], remoteExec: false}\n\
+    alerts: {url: 'https://u:secret@h:8/secret?secret', urlFile: none, \
+    tokenFile: /t, caFile: /ca}\n\
+    images: {download: agent, maxDownloadRate: 2Mi/s, deltas: never, \
+    maxDeltaWriteRatio: 7, authFile: /a, credentialHelpers: {'a.b:1': x, c.d: /y}, \
+    trust: {default: reject, A.b/c/: /k, d.e: [/l, /m], f.g: allow}}\n\
+    policy: {allowPrivileged: false, allowedHostNamespaces: [], \
+    allowedCapabilities: 'cap_net_raw,CHOWN', \
+    allowedDevices: [/dev/snd, 'c 189:* rwm'], \
+    allowedHostPaths: [/srv, '/etc/ssl:ro']}\n";
+
 #[test]
 fn every_key_is_read_from_the_file() {
-    let file = "node: n-1\nengine: docker\nengineUrl: unix:///d.sock\ndataDir: /d\n\
-                manifestsDir: /m\napi: {socket: /a.sock, group: g, listen: '[::]:1', \
-                hosts: 'a.b,c.d', public: health, tokenFile: /t, readTokenFile: /r, \
-                certFile: /c, keyFile: /k, clusterTls: false}\n\
-                workers: 8\n\
-                memory: 512Mi\ngpus: [a/gpu=0, a/gpu=1]\nstorage: 2Gi\nlog:\n  level: debug\n\
-                \x20 file: /l\n  maxSize: 64Ki\n  reconcileEvery: 100\n\
-                shutdown:\n  policy: drain\n  perContainer: 20s\n\
-                imageGc:\n  highThresholdPercent: 70\n  lowThresholdPercent: 60\n\
-                statsd: s:1\nsentryDsn: http://key@h:9/p/7\ndebug: true\n\
-                engineRecovery: {command: [sh, -c, 'a, b'], minInterval: 1h}\n\
-                cluster: {store: 'etcds://e:1', prefix: /p, roles: [coordinator, node], \
-                listen: '[::]:2', advertise: 'a.b:1', joinTokenFile: none, remoteExec: false, \
-                streamDrainTimeout: 1m, registrationTtl: 7s, leaderTtl: 8s, \
-                credentialsFile: /u, caFile: /ca, certFile: /c, \
-                keyFile: /k}\ncontroller: {localApiPort: none, \
-                rebootCommand: [reboot, -f], remoteExec: false}\n\
-                alerts: {url: 'https://u:secret@h:8/secret?secret', urlFile: none, \
-                tokenFile: /t, caFile: /ca}\n\
-                images: {download: agent, maxDownloadRate: 2Mi/s, deltas: never, \
-                maxDeltaWriteRatio: 7, authFile: /a, credentialHelpers: {'a.b:1': x, c.d: /y}, \
-                trust: {default: reject, A.b/c/: /k, d.e: [/l, /m], f.g: allow}}\n\
-                policy: {allowPrivileged: false, allowedHostNamespaces: [], \
-                allowedCapabilities: 'cap_net_raw,CHOWN', \
-                allowedDevices: [/dev/snd, 'c 189:* rwm'], \
-                allowedHostPaths: [/srv, '/etc/ssl:ro']}\n";
-    let (config, _) = load_from(file, &[], &Flags::default()).unwrap();
+    let (config, _) = load_from(EVERY_KEY, &[], &Flags::default()).unwrap();
     assert_eq!(
         values(&config),
         [
