@@ -237,21 +237,21 @@ pub fn hosts_file_follows_the_containers_on_the_same_network(engine: &EngineUnde
     };
     let address = |id| inspect_existing(engine, id).ip.unwrap();
     let outsider = run(engine, &pod("outsider", "bargee-others"));
-    let mut peer = pod("followed", "bargee-peers");
+    let mut peer = pod("neighbor", "bargee-peers");
     let first = run(engine, &peer);
     let first_address = address(&first);
-    assert_eq!(resolve("followed"), [first_address.as_str()]);
+    assert_eq!(resolve("neighbor"), [first_address.as_str()]);
     assert_eq!(resolve("outsider"), [""; 0]);
     assert_eq!(engine.create(&peer).unwrap_err().kind, EngineErrorKind::NameConflict);
 
     // The first container still holds the address that the second one asks for.
-    peer.name = bargee::domain::ids::ContainerName::new("bargee-followed-00000002");
+    peer.name = bargee::domain::ids::ContainerName::new("bargee-neighbor-00000002");
     let second = run(engine, &peer);
     let second_address = address(&second);
     engine.remove(first.as_str()).unwrap();
-    assert_eq!(resolve("followed"), [second_address.as_str()]);
+    assert_eq!(resolve("neighbor"), [second_address.as_str()]);
     engine.remove(second.as_str()).unwrap();
-    assert_eq!(resolve("followed"), [""; 0]);
+    assert_eq!(resolve("neighbor"), [""; 0]);
     for id in [client, outsider] {
         engine.remove(id.as_str()).unwrap();
     }
