@@ -29,8 +29,8 @@ pub use shutdown::signals::ExitReason;
 
 mod alerts;
 mod attach;
-#[cfg_attr(not(feature = "cluster"), path = "cluster/disabled.rs")]
 mod capacity;
+#[cfg_attr(not(feature = "cluster"), path = "cluster/disabled.rs")]
 mod cluster;
 mod config_files;
 mod context;
