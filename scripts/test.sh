@@ -37,6 +37,7 @@
 #   init          the installed service under systemd, sysvinit, OpenRC and busybox init
 #   systemd       Debian 13's systemd and engines in a container: conformance, restarts, a reboot
 #   sid           the same with Debian sid's engines, and Docker's containerd image store
+#   rootless      the user service with Debian 13's rootless Docker and Podman
 #   package       the x86_64 release, and its Debian package from installation to purge
 #   vm            Debian 13 under qemu: like `systemd`, plus cgroup v2 limits and power cuts
 #
@@ -49,14 +50,14 @@ cd "$TOP"
 
 DEFAULT_PARTS=(lint unit system crash conformance smoke cluster cluster-e2e)
 FULL_PARTS=(soak docker podman containerd real-time seeds fuzz schemathesis arm minimal scripts
-    cluster-full links browser crash-full crash-pairs scale init systemd sid package vm)
+    cluster-full links browser crash-full crash-pairs scale init systemd sid rootless package vm)
 ENGINES=(docker podman containerd)
 STORES=(sqlite etcd redis)
 
 # The parts that select ignored tests by their attribute.
 MARKED_PARTS=(system crash conformance smoke "${ENGINES[@]}" real-time soak schemathesis arm
     minimal cluster cluster-e2e cluster-full links browser crash-full crash-pairs scale systemd sid
-    vm)
+    rootless vm)
 
 # A step that hangs is killed after this time and reported in the summary.
 STEP_TIMEOUT_S=${BARGEE_TEST_STEP_TIMEOUT_S:-1800}
@@ -267,7 +268,7 @@ set_up() {
             need_commands qemu-aarch64-static=qemu-user-static
             scripts/build.sh --packages aarch64 armv7
             ;;
-        init | systemd | package | vm) scripts/testbed.sh build ;;
+        init | systemd | rootless | package | vm) scripts/testbed.sh build ;;
         sid) scripts/testbed.sh build sid ;;
     esac
 }
@@ -366,6 +367,11 @@ run_part() {
         systemd)
             for kind in "${ENGINES[@]}"; do
                 BARGEE_TEST_ENGINE=$kind run_marked "systemd $kind" 3 systemd
+            done
+            ;;
+        rootless)
+            for kind in docker podman; do
+                BARGEE_TEST_ENGINE=$kind run_marked "rootless $kind" 3 rootless
             done
             ;;
         sid)

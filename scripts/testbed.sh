@@ -12,6 +12,9 @@
 #   scripts/testbed.sh start DIR                   boot a stopped guest
 #   scripts/testbed.sh remove DIR                  stop --now, then delete DIR
 #
+# With a final --user, `engine` creates the user alice with a rootless Docker or Podman, and
+# `install` and `exec` run as that user.
+#
 # KIND is one of:
 #   container   systemd as PID 1 in namespaces. It boots in a second, but has no resource limits,
 #               and a power cut loses no data.
@@ -37,6 +40,7 @@ set -euo pipefail
 
 # How long a guest may take to boot or to shut down.
 TIMEOUT_S=400
+ROOTLESS_USER=alice
 
 usage() {
     sed -n '2,/^set /{/^set /d;s/^# \{0,1\}//;p}' "$0" >&2
@@ -119,6 +123,19 @@ install_bargee() {
     "exec_$KIND" 'scripts/install.sh --binary bargee && sync'
 }
 
+# exec_as_user COMMAND : runs COMMAND in a login session of the rootless engine's user.
+exec_as_user() {
+    "exec_$KIND" "runuser --login $ROOTLESS_USER --command ${1@Q}"
+}
+
+# install_as_user BINARY
+install_as_user() {
+    copy "$TOP/scripts" /opt/scripts
+    strip -o "$DIR/bargee" "$1"
+    copy "$DIR/bargee" /opt/bargee
+    exec_as_user '/opt/scripts/install.sh --user --binary /opt/bargee && sync'
+}
+
 main() {
     local command=${1:-}
     [ "$(id -u)" = 0 ] || die "run as root"
@@ -141,12 +158,18 @@ main() {
     fi
     KIND=$(cat "$DIR/kind" 2>/dev/null) || die "$DIR holds no guest; create one first"
     select_release "$(cat "$DIR/release")"
+    [ "${4:-}" != --user ] || command+=-user
     case $command-$# in
         create-3 | create-4 | start-2) start ;;
         engine-3) "exec_$KIND" "bash -s -- $3" <"$TOP/scripts/testbed/enable-engine.sh" ;;
+        engine-user-4)
+            "exec_$KIND" "bash -s -- $ROOTLESS_USER $3" <"$TOP/scripts/testbed/enable-rootless.sh"
+            ;;
         install-3) install_bargee "$3" ;;
+        install-user-4) install_as_user "$3" ;;
         copy-4) copy "$3" "$4" ;;
         exec-3) "exec_$KIND" "$3" ;;
+        exec-user-4) exec_as_user "$3" ;;
         stop-2 | stop-3) stop "${3:-}" ;;
         remove-2) stop --now && rm -rf "$DIR" ;;
         *) usage ;;

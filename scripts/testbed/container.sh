@@ -32,8 +32,14 @@ mount_kernel_file_systems() {
     mount -t sysfs -o ro sysfs "$1/sys"
     mount -t cgroup2 cgroup2 "$1/sys/fs/cgroup"
     mount -t tmpfs -o mode=755 dev "$1/dev"
-    mkdir "$1"/dev/{pts,shm}
+    mkdir "$1"/dev/{pts,shm,net}
     for device in null zero full random urandom tty; do cp -a "/dev/$device" "$1/dev/"; done
+    # Rootless engines need a tap device. They also mount /proc, which the kernel only allows if
+    # there is already a mount of it in which nothing is covered.
+    mknod -m 666 "$1/dev/net/tun" c 10 200
+    mkdir -p "$1/dev/.unmasked/proc"
+    chmod 700 "$1/dev/.unmasked"
+    mount -t proc proc "$1/dev/.unmasked/proc"
     mount -t devpts -o newinstance,ptmxmode=666 devpts "$1/dev/pts"
     ln -s pts/ptmx "$1/dev/ptmx"
     # bargee and the engines detect a reboot by the boot ID.
@@ -43,13 +49,13 @@ mount_kernel_file_systems() {
 
 # Runs as PID 1 of the new namespaces: assembles the root file system and becomes systemd.
 enter_container() {
-    local root=$DIR/root name
+    local root=$DIR/root path
     mkdir -p "$DIR"/{upper,work,root}
     mount -t overlay overlay -o "lowerdir=$BED/root,upperdir=$DIR/upper,workdir=$DIR/work" "$root"
     # The engines' own overlays cannot be stacked on an overlay.
-    for name in docker containerd containers bargee; do
-        mkdir -p "$DIR/data/$name" "$root/var/lib/$name"
-        mount --bind "$DIR/data/$name" "$root/var/lib/$name"
+    for path in /var/lib/{docker,containerd,containers,bargee} /home; do
+        mkdir -p "$DIR/data/${path##*/}" "$root$path"
+        mount --bind "$DIR/data/${path##*/}" "$root$path"
     done
     mount_kernel_file_systems "$root"
     : >"$root/etc/fstab"

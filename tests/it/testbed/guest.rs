@@ -32,6 +32,8 @@ const MAX_POLL_INTERVAL: Duration = Duration::from_secs(15);
 pub struct Guest {
     directory: TempDir,
     pub engine: Kind,
+    /// Whether the engine, the agent and commands run as an unprivileged user.
+    is_rootless: bool,
 }
 
 /// Returns true if the guests are virtual machines, which have cgroup controllers.
@@ -42,14 +44,23 @@ pub fn is_vm() -> bool {
 impl Guest {
     /// Boots a new guest and enables its engine, without installing bargee.
     pub fn with_engine() -> Self {
+        Self::create(false)
+    }
+
+    /// Boots a new guest with a rootless engine. The installer and all commands run as its user.
+    pub fn with_rootless_engine() -> Self {
+        Self::create(true)
+    }
+
+    fn create(is_rootless: bool) -> Self {
         let directory = tempfile::Builder::new().prefix("bargee-guest-").tempdir().unwrap();
-        let guest = Self { directory, engine: Kind::from_env() };
+        let guest = Self { directory, engine: Kind::from_env(), is_rootless };
         match env::var("BARGEE_TEST_BED").as_deref() {
             Ok("vm") => guest.script("create", &["vm"]),
             Ok("sid") => guest.script("create", &["container", "sid"]),
             _ => guest.script("create", &["container"]),
         };
-        guest.script("engine", &[guest.engine.name()]);
+        guest.script("engine", &guest.for_user(guest.engine.name()));
         guest
     }
 
@@ -63,7 +74,7 @@ impl Guest {
     /// Runs `scripts/install.sh` in the guest.
     pub fn install(&self) {
         let binary = env::var("BARGEE_BIN").unwrap_or(env!("CARGO_BIN_EXE_bargee").into());
-        self.script("install", &[&binary]);
+        self.script("install", &self.for_user(&binary));
     }
 
     /// Copies a file or directory from the host to `target` in the guest.
@@ -89,17 +100,23 @@ impl Guest {
 
     /// Runs a shell command in the guest.
     pub fn exec(&self, command: &str) -> Output {
-        self.try_script("exec", &[command])
+        self.try_script("exec", &self.for_user(command))
     }
 
     /// Runs a shell command in the guest and returns its trimmed output. Panics if it fails.
     pub fn ok(&self, command: &str) -> String {
+        self.script("exec", &self.for_user(command))
+    }
+
+    /// Like [`Self::ok`], but runs the command as root in a rootless guest too.
+    pub fn ok_as_root(&self, command: &str) -> String {
         self.script("exec", &[command])
     }
 
     /// Returns the JSON body of `GET path`, or `None` if the agent does not answer with success.
     pub fn get<T: DeserializeOwned>(&self, path: &str) -> Option<T> {
-        let curl = format!("curl -sf --unix-socket /run/bargee/bargee.sock http://localhost{path}");
+        let run = if self.is_rootless { "$XDG_RUNTIME_DIR" } else { "/run" };
+        let curl = format!("curl -sf --unix-socket {run}/bargee/bargee.sock localhost{path}");
         let output = self.exec(&curl);
         output.status.success().then(|| serde_json::from_slice(&output.stdout).unwrap())
     }
@@ -148,6 +165,11 @@ impl Guest {
         }
     }
 
+    /// Returns `argument` with the option that selects the rootless engine's user, if there is one.
+    fn for_user<'a>(&self, argument: &'a str) -> Vec<&'a str> {
+        [argument].into_iter().chain(self.is_rootless.then_some("--user")).collect()
+    }
+
     fn try_script(&self, action: &str, args: &[&str]) -> Output {
         Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("scripts/testbed.sh"))
             .arg(action)
@@ -169,7 +191,9 @@ impl Guest {
 impl Drop for Guest {
     fn drop(&mut self) {
         if thread::panicking() {
-            let report = self.exec("bargee status; bargee ps; journalctl -b -u bargee -n 150");
+            let unit = if self.is_rootless { "--user-unit" } else { "--unit" };
+            let report =
+                self.exec(&format!("bargee status; bargee ps; journalctl -b {unit} bargee -n 150"));
             eprintln!("{}", String::from_utf8_lossy(&report.stdout));
             if env::var_os("BARGEE_TEST_KEEP_GUEST").is_some() {
                 self.directory.disable_cleanup(true);

@@ -6,4 +6,5 @@ mod engine_versions;
 mod guest;
 mod limits;
 mod power_cuts;
+mod rootless;
 mod systemd;
