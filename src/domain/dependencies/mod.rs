@@ -13,7 +13,7 @@ use crate::domain::status::{Blocker, BlockingDependents};
 use crate::domain::workload::dependency_state::Readiness;
 use crate::domain::workload::{Slot, Workload};
 use blockers::Blockers;
-use network_owners::NetworkOwners;
+use namespace_owners::NamespaceOwners;
 use remote::RemoteDependencies;
 use removal::{blocked_dependencies, needs_dependencies, will_start};
 use update::awaited_updates;
@@ -21,7 +21,7 @@ use update_plan::UpdatePlan;
 
 mod blockers;
 pub mod cycle;
-mod network_owners;
+mod namespace_owners;
 mod remote;
 mod removal;
 pub(crate) mod unsatisfiable;
@@ -50,7 +50,7 @@ pub(crate) struct DependencyGraph {
     /// For each workload whose update affects its dependents, the cached plan of how to treat them.
     updates: BTreeMap<Uid, UpdatePlan>,
     pub remote: RemoteDependencies,
-    pub network_owners: NetworkOwners,
+    pub namespace_owners: NamespaceOwners,
 }
 
 impl DependencyGraph {
@@ -180,7 +180,7 @@ impl DependencyGraph {
             true if !workload.is_stopped_for_update() => {
                 let unmet: Vec<_> = unmet_dependencies(cx, &self.remote, workload).collect();
                 if unmet.is_empty() && is_waiting {
-                    workload.stopped_network_owners()
+                    workload.stopped_namespace_owners()
                 } else {
                     unmet
                 }

@@ -26,7 +26,7 @@ fn replaces_running_revision(workload: &Workload, decision: &Decision) -> bool {
     let is_urgent = has_exited
         || is_requested
         || workload.must_stop_for_health()
-        || workload.has_lost_network(Slot::Current)
+        || workload.has_lost_namespace(Slot::Current)
         || workload.previous_matches_desired();
     let is_update = workload.needs_update() && workload.record().desired == Desired::Running;
     is_replacement && is_update && !is_urgent

@@ -18,7 +18,8 @@ pub(crate) fn create_request(
     engine: Option<EngineKind>,
 ) -> CreateRequest {
     let (env, mut manifest) = (&cx.env, workload.manifest_for_create(&container.gpus));
-    let owner = manifest.spec.network.owner().and_then(|name| workload.running_network_owner(name));
+    let owner =
+        manifest.spec.network.owner().and_then(|name| workload.running_namespace_owner(name));
     let mut former_tag = None;
     if let Some(digest) = &container.repo_digest {
         former_tag = Some(manifest.spec.image.clone()).filter(|image| !image.contains('@'));
@@ -40,7 +41,7 @@ pub(crate) fn create_request(
         generation: container.generation,
         spec_hash: container.spec_hash,
         auto_remove: workload.is_auto_removed(),
-        network_owner: owner.cloned(),
+        namespace_owner: owner.cloned(),
         gpus: container.gpus,
         store: env.store.clone(),
         node: env.node.clone(),

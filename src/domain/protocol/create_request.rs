@@ -9,7 +9,7 @@ use crate::domain::ids::{
     ContainerName, EngineKind, ImageId, Source, SpecHash, StoreId, Uid, WorkloadKey,
 };
 use crate::domain::runtime::container::{
-    NetworkOwner, app_network_name, iofog_network_name, label,
+    NamespaceOwner, app_network_name, iofog_network_name, label,
 };
 use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::runtime::redact::secret_names;
@@ -51,7 +51,7 @@ pub struct CreateRequest {
     /// True for a `bargee run --rm` job.
     pub auto_remove: bool,
     /// The running container whose network namespace the new one joins, if any.
-    pub network_owner: Option<NetworkOwner>,
+    pub namespace_owner: Option<NamespaceOwner>,
     /// The GPUs that the agent has added to the CDI devices of `manifest`.
     pub gpus: Box<[String]>,
     /// The ID of the agent's local store.
@@ -106,7 +106,7 @@ impl CreateRequest {
             (label::GPUS, (!self.gpus.is_empty()).then(|| self.gpus.join(","))),
             (label::CLUSTER, self.cluster_identifier.clone()),
             ("edgelet.iofog.org/runtime-engine", self.iofog_engine()),
-            (label::NETWORK_OWNER, self.network_owner.as_ref().map(NetworkOwner::to_label)),
+            (label::NAMESPACE_OWNERS, self.namespace_owner.as_ref().map(NamespaceOwner::to_label)),
         ];
         labels.extend(optional.into_iter().filter_map(|(name, value)| Some((name.into(), value?))));
         labels

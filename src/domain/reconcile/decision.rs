@@ -118,7 +118,7 @@ pub fn leads_to_start(workload: &Workload, decision: &Decision) -> bool {
             workload.record().desired == Desired::Running
                 && workload.needs_update()
                 && !workload.is_pulling()
-                && !workload.has_lost_network(Slot::Current)
+                && !workload.has_lost_namespace(Slot::Current)
         }
         _ => false,
     }

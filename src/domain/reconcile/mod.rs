@@ -3,7 +3,7 @@
 mod blocker;
 pub mod decision;
 pub mod drain;
-mod network_owner;
+mod namespace_owner;
 pub mod plan;
 mod snapshot;
 pub mod status_builder;

@@ -4,7 +4,7 @@
 //! Planning has no side effects and yields at most one decision. A workload that needs no change
 //! yields [`Decision::Nothing`].
 
-use super::{drain, network_owner, snapshot};
+use super::{drain, namespace_owner, snapshot};
 use crate::domain::reconcile::blocker::{Query, find_blocker};
 use crate::domain::reconcile::decision::{Decision, DependencyGate, plan_inspect};
 use crate::domain::reconcile::stop::{
@@ -152,7 +152,8 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
             }
         }
     };
-    let decision = network_owner::adjust(workload, unless_in_backoff(workload, decision, now), now);
+    let decision =
+        namespace_owner::adjust(workload, unless_in_backoff(workload, decision, now), now);
     let is_idle = matches!(decision, Decision::Nothing | Decision::WaitForDependencies);
     if is_idle && removal != Decision::Nothing {
         removal

@@ -132,7 +132,7 @@ impl Reconciler {
         }
         self.images.leave_pull_if_unneeded(&mut self.cx, &mut self.tasks, uid);
         self.cx.update(uid, Workload::apply_pull_error);
-        self.dependencies.network_owners.refresh(&mut self.cx, uid);
+        self.dependencies.namespace_owners.refresh(&mut self.cx, uid);
         self.dependencies.update_old_revision_active(&mut self.cx, uid);
         self.resources.detect_rejected_resize(&self.cx, uid);
         // Each planning iteration either changes the workload's record in preparation for an engine
@@ -205,7 +205,7 @@ impl Reconciler {
         }
         self.publish(uid);
         self.dependencies.notify_dependents(&mut self.cx, uid);
-        self.dependencies.network_owners.notify(&mut self.cx, uid);
+        self.dependencies.namespace_owners.notify(&mut self.cx, uid);
         self.tasks.end_completed(&mut self.cx, uid);
         self.mode.update_drain_progress(&self.cx, uid);
         self.mark_successor(uid);

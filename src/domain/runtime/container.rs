@@ -106,7 +106,7 @@ pub struct OwnerLabels {
     pub node: String,
     /// The container whose network namespace this one shares, from the `bargee.network-owner`
     /// label.
-    pub network_owner: Option<Box<NetworkOwner>>,
+    pub namespace_owner: Option<Box<NamespaceOwner>>,
     /// The CDI names of the container's GPUs, from the `bargee.gpus` label.
     pub gpus: Box<[String]>,
 }
@@ -114,7 +114,7 @@ pub struct OwnerLabels {
 /// Identifies a container whose network namespace other containers share. Includes the start time,
 /// because the container gets a new namespace at each start.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct NetworkOwner {
+pub struct NamespaceOwner {
     /// The name of the container's workload.
     pub name: DnsLabel,
     /// The ID of the container that owns the network namespace.
@@ -123,7 +123,7 @@ pub struct NetworkOwner {
     pub started_at_ns: u64,
 }
 
-impl NetworkOwner {
+impl NamespaceOwner {
     /// Returns the value of the `bargee.network-owner` label.
     pub fn to_label(&self) -> String {
         format!("{}/{}/{}", self.name, self.container.as_str(), self.started_at_ns)
@@ -192,7 +192,7 @@ pub mod label {
     pub const LINKED_DEVICES: &str = "bargee.linked-devices";
     /// Container label that identifies the container whose network namespace the labeled container
     /// shares, and that container's start time.
-    pub const NETWORK_OWNER: &str = "bargee.network-owner";
+    pub const NAMESPACE_OWNERS: &str = "bargee.network-owner";
     /// Container label with a JSON list of the networks that the agent connects the container to
     /// before each start.
     pub const NETWORKS: &str = "bargee.networks";
@@ -220,8 +220,8 @@ impl OwnerLabels {
             spec_hash: SpecHash::new(get(label::SPEC_HASH)?),
             store: StoreId::new(get(label::STORE)?),
             node: get(label::NODE)?.to_owned(),
-            network_owner: get(label::NETWORK_OWNER)
-                .and_then(NetworkOwner::from_label)
+            namespace_owner: get(label::NAMESPACE_OWNERS)
+                .and_then(NamespaceOwner::from_label)
                 .map(Box::new),
             gpus: get(label::GPUS)
                 .map_or_else(Box::default, |names| names.split(',').map(str::to_owned).collect()),

@@ -20,7 +20,7 @@ mod failure_log;
 mod gpus;
 pub mod health;
 mod names;
-pub mod network_owner;
+pub mod namespace_owner;
 mod observe;
 mod one_off;
 mod operation;
@@ -106,7 +106,7 @@ pub struct Workload {
     /// The CPUs assigned to the workload while any workload has dedicated CPUs.
     assigned_cpus: Option<Arc<str>>,
     /// The last known state of each workload whose network namespace this workload shares.
-    network_owners: BTreeMap<DnsLabel, network_owner::OwnerState>,
+    namespace_owners: BTreeMap<DnsLabel, namespace_owner::OwnerState>,
     /// The workload's last published status.
     status: Option<Arc<WorkloadStatus>>,
     /// True if the workload is an interactive `bargee run` job whose connection to the CLI was lost
@@ -140,7 +140,7 @@ impl Workload {
             blocked_on: None,
             catalog_gate: None,
             assigned_cpus: None,
-            network_owners: BTreeMap::new(),
+            namespace_owners: BTreeMap::new(),
             status: None,
             has_lost_client: false,
             persist: Default::default(),

@@ -201,7 +201,7 @@ impl Workload {
         }
         // Drop the labels to save memory. Keep them if they name the container whose network
         // namespace this one joined, which `joined_owner` reads.
-        details.labels.take_if(|labels| labels.network_owner.is_none());
+        details.labels.take_if(|labels| labels.namespace_owner.is_none());
         self.set_observation(slot, Observation::Present(Box::new(details)));
         match slot {
             Slot::Current => {

@@ -113,7 +113,7 @@ impl Workload {
         self.promote_if_created();
         // If the container shares another container's network namespace, inspect it, because only
         // its labels identify which namespace it joined.
-        if let Some(slot) = self.slot_of(&id).filter(|_| !self.network_owners.is_empty()) {
+        if let Some(slot) = self.slot_of(&id).filter(|_| !self.namespace_owners.is_empty()) {
             self.mark_stale(slot);
         }
     }

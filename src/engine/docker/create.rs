@@ -8,7 +8,7 @@ use super::resources::Limits;
 use super::wire::HostPort;
 use super::{health, mounts, security};
 use crate::domain::protocol::{AppNetwork, NewContainer};
-use crate::domain::runtime::container::{NetworkOwner, label};
+use crate::domain::runtime::container::{NamespaceOwner, label};
 use crate::domain::spec::{
     HealthCheck, LogSpec, Network, Port, Protocol, Spec, StaticAddresses, StopSpec,
 };
@@ -77,7 +77,8 @@ pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck
 }
 
 fn network_mode(new: &NewContainer, network: &Network) -> String {
-    let owner = new.labels.get(label::NETWORK_OWNER).and_then(|it| NetworkOwner::from_label(it));
+    let owner =
+        new.labels.get(label::NAMESPACE_OWNERS).and_then(|it| NamespaceOwner::from_label(it));
     match (new.networks.first(), owner, network) {
         (Some(network), ..) => network.name.clone(),
         (None, Some(owner), _) => format!("container:{}", owner.container.as_str()),

@@ -122,7 +122,7 @@ impl Workload {
         let differs =
             (has_run || failed) && (loses_tmpfs_mode || has_stale_binding || has_stale_links);
         let keeps_failing = slot == Slot::Current && self.has_failed_too_many_restarts();
-        (differs || keeps_failing || self.has_lost_network(slot))
+        (differs || keeps_failing || self.has_lost_namespace(slot))
             && self.revision_of(container).is_some()
     }
 

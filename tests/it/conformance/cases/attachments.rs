@@ -5,7 +5,7 @@ use std::fs;
 
 use bargee::domain::ids::{ContainerId, ContainerName, DnsLabel, EngineKind, StoreId};
 use bargee::domain::protocol::{AppNetwork, NewContainer};
-use bargee::domain::runtime::container::{NetworkOwner, label};
+use bargee::domain::runtime::container::{NamespaceOwner, label};
 use bargee::domain::runtime::{ContainerState, EngineErrorKind};
 use bargee::domain::spec::network::{Cidr, Subnet};
 use bargee::domain::spec::{
@@ -170,13 +170,13 @@ pub fn shares_network_namespace_of_another_container(engine: &EngineUnderTest) {
     let mut new = with_spec(shell("tunneled", "sleep 1000"), |spec| {
         spec.network = Network::Workload(name.clone());
     });
-    let joined = NetworkOwner { name, container: owner.clone(), started_at_ns: 7 };
-    new.labels.insert(label::NETWORK_OWNER.to_owned(), joined.to_label());
+    let joined = NamespaceOwner { name, container: owner.clone(), started_at_ns: 7 };
+    new.labels.insert(label::NAMESPACE_OWNERS.to_owned(), joined.to_label());
     let (owner, user) =
         (inspect_existing(engine, &owner), inspect_existing(engine, &run(engine, &new)));
     let namespace = |pid: u32| fs::read_link(format!("/proc/{pid}/ns/net")).unwrap();
     assert_eq!(namespace(user.pid), namespace(owner.pid));
-    assert_eq!(user.labels.unwrap().network_owner.as_deref(), Some(&joined));
+    assert_eq!(user.labels.unwrap().namespace_owner.as_deref(), Some(&joined));
 }
 
 pub fn resolves_host_gateway_and_exposes_ports(engine: &EngineUnderTest) {

@@ -5,7 +5,7 @@ use crate::domain::spec::{Condition, Dependency, OnUpdate};
 
 mod files;
 mod interactions;
-mod network_owner;
+mod namespace_owner;
 mod random_walk;
 mod removal;
 mod start;

@@ -13,7 +13,7 @@ use crate::domain::workload::{Slot, Workload};
 pub(super) fn adjust(workload: &Workload, decision: Decision, now: BootInstant) -> Decision {
     let desired = workload.record().desired;
     if desired == Desired::Running
-        && workload.has_lost_network(Slot::Current)
+        && workload.has_lost_namespace(Slot::Current)
         && let Some(stop) = plan_stop(workload, Slot::Current, now)
     {
         return stop;
@@ -21,7 +21,7 @@ pub(super) fn adjust(workload: &Workload, decision: Decision, now: BootInstant) 
     // Remove an exited container that uses the network of a replaced container, because Podman
     // cannot remove the replaced container while any other container refers to it.
     let is_obsolete = desired != Desired::Deleted
-        && workload.is_network_owner_replaced()
+        && workload.is_namespace_owner_replaced()
         && !workload.may_be_running(Slot::Current);
     match decision {
         Decision::Nothing | Decision::WaitForDependencies | Decision::RetireForRestart
@@ -30,16 +30,16 @@ pub(super) fn adjust(workload: &Workload, decision: Decision, now: BootInstant) 
             Decision::RetireForRestart
         }
         // Keep the exited container and its log until the network owner is running again.
-        Decision::RetireForRestart if workload.start_awaits_network_owner(Slot::Current) => {
+        Decision::RetireForRestart if workload.start_awaits_namespace_owner(Slot::Current) => {
             Decision::WaitForDependencies
         }
         // The container's network namespace is gone, so remove the container instead of starting
         // it. This case only arises if its manifest is unknown; otherwise it would be recreated.
-        Decision::Start(slot) if workload.has_lost_network(slot) => Decision::Retire(slot),
-        Decision::Start(slot) if workload.start_awaits_network_owner(slot) => {
+        Decision::Start(slot) if workload.has_lost_namespace(slot) => Decision::Retire(slot),
+        Decision::Start(slot) if workload.start_awaits_namespace_owner(slot) => {
             Decision::WaitForDependencies
         }
-        Decision::Create if workload.create_awaits_network_owner() => {
+        Decision::Create if workload.create_awaits_namespace_owner() => {
             // Waiting for the network owner may take long, so release the name that was reserved
             // for the new container.
             let is_reserved = workload.record().next.is_some() && workload.is_absent(Slot::Next);

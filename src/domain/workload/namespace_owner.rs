@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::domain::ids::{ContainerId, DnsLabel, WorkloadKey};
 use crate::domain::record::ContainerRecord;
 use crate::domain::runtime::ContainerState;
-use crate::domain::runtime::container::NetworkOwner;
+use crate::domain::runtime::container::NamespaceOwner;
 use crate::domain::spec::{Condition, UnmetDependency};
 use crate::domain::workload::{Slot, Workload};
 
@@ -20,7 +20,7 @@ pub enum OwnerState {
     /// The network owner's container is about to stop, or has to be inspected first.
     Unknown,
     /// The network owner's container is running.
-    Running(NetworkOwner),
+    Running(NamespaceOwner),
     /// The network owner is not running. Holds the ID of its container, if it has one.
     Stopped(Option<ContainerId>),
 }
@@ -33,11 +33,13 @@ impl Workload {
         }
         let Some(details) = self.details(Slot::Current) else { return OwnerState::Stopped(None) };
         match &details.state {
-            ContainerState::Running | ContainerState::Paused => OwnerState::Running(NetworkOwner {
-                name: self.key().name.clone(),
-                container: details.id.clone(),
-                started_at_ns: details.started_at_ns,
-            }),
+            ContainerState::Running | ContainerState::Paused => {
+                OwnerState::Running(NamespaceOwner {
+                    name: self.key().name.clone(),
+                    container: details.id.clone(),
+                    started_at_ns: details.started_at_ns,
+                })
+            }
             state if state.is_live() => OwnerState::Unknown,
             _ => OwnerState::Stopped(Some(details.id.clone())),
         }
@@ -45,7 +47,7 @@ impl Workload {
 
     /// Returns the workloads whose network namespace one of this workload's containers shares, or
     /// will share once it is created.
-    pub fn network_owner_names(&self) -> BTreeSet<DnsLabel> {
+    pub fn namespace_owner_names(&self) -> BTreeSet<DnsLabel> {
         let record = &self.record;
         let previous = record.previous.iter().map(|previous| &previous.container);
         let containers = record.current.iter().chain(record.next.as_deref()).chain(previous);
@@ -56,14 +58,14 @@ impl Workload {
     }
 
     /// Returns the last known state of the network owner `name`, if this workload has that owner.
-    pub fn network_owner_state(&self, name: &DnsLabel) -> Option<&OwnerState> {
-        self.network_owners.get(name)
+    pub fn namespace_owner_state(&self, name: &DnsLabel) -> Option<&OwnerState> {
+        self.namespace_owners.get(name)
     }
 
-    /// Stores the states of the workloads that [`Self::network_owner_names`] returned.
-    pub fn set_network_owners(&mut self, states: BTreeMap<DnsLabel, OwnerState>) {
-        self.network_owners = states;
-        if self.has_lost_network(Slot::Current) {
+    /// Stores the states of the workloads that [`Self::namespace_owner_names`] returned.
+    pub fn set_namespace_owners(&mut self, states: BTreeMap<DnsLabel, OwnerState>) {
+        self.namespace_owners = states;
+        if self.has_lost_namespace(Slot::Current) {
             // Check the dependency conditions again before the restart, because the workload may
             // need more than a running network owner, such as a healthy VPN tunnel.
             self.dependencies.revoke_admission();
@@ -72,8 +74,8 @@ impl Workload {
 
     /// Returns the ID and start time of the container whose network namespace the container in
     /// `slot` joined.
-    fn joined_owner(&self, slot: Slot) -> Option<&NetworkOwner> {
-        let owner = self.details(slot)?.labels.as_ref()?.network_owner.as_deref()?;
+    fn joined_owner(&self, slot: Slot) -> Option<&NamespaceOwner> {
+        let owner = self.details(slot)?.labels.as_ref()?.namespace_owner.as_deref()?;
         // Ignore the label unless the manifest shares a network namespace, because a container can
         // also inherit the label from an image made with `docker commit`.
         let is_declared = self.manifest_of(slot).is_none_or(|it| it.spec.network.owner().is_some());
@@ -82,19 +84,21 @@ impl Workload {
 
     /// Returns true if the container in `slot` shares the network namespace of a container that has
     /// since stopped or restarted.
-    pub fn has_lost_network(&self, slot: Slot) -> bool {
-        self.joined_owner(slot).is_some_and(|joined| match self.network_owners.get(&joined.name) {
-            Some(OwnerState::Running(owner)) => owner != joined,
-            Some(OwnerState::Stopped(_)) => true,
-            Some(OwnerState::Unknown) | None => false,
+    pub fn has_lost_namespace(&self, slot: Slot) -> bool {
+        self.joined_owner(slot).is_some_and(|joined| {
+            match self.namespace_owners.get(&joined.name) {
+                Some(OwnerState::Running(owner)) => owner != joined,
+                Some(OwnerState::Stopped(_)) => true,
+                Some(OwnerState::Unknown) | None => false,
+            }
         })
     }
 
     /// Returns true if this workload's current container shares the network namespace of a
     /// container that has since been removed or replaced.
-    pub fn is_network_owner_replaced(&self) -> bool {
+    pub fn is_namespace_owner_replaced(&self) -> bool {
         let Some(joined) = self.joined_owner(Slot::Current) else { return false };
-        match self.network_owners.get(&joined.name) {
+        match self.namespace_owners.get(&joined.name) {
             Some(OwnerState::Running(owner)) => owner.container != joined.container,
             Some(OwnerState::Stopped(container)) => container.as_ref() != Some(&joined.container),
             Some(OwnerState::Unknown) | None => false,
@@ -103,8 +107,8 @@ impl Workload {
 
     /// Returns the container ID and start time of the workload `name`, if it is running and this
     /// workload shares its network namespace.
-    pub fn running_network_owner(&self, name: &DnsLabel) -> Option<&NetworkOwner> {
-        match self.network_owners.get(name)? {
+    pub fn running_namespace_owner(&self, name: &DnsLabel) -> Option<&NamespaceOwner> {
+        match self.namespace_owners.get(name)? {
             OwnerState::Running(owner) => Some(owner),
             OwnerState::Stopped(_) | OwnerState::Unknown => None,
         }
@@ -112,20 +116,20 @@ impl Workload {
 
     /// Returns true if the container in `slot` cannot start yet, because the workload whose network
     /// namespace it shares is not known to be running.
-    pub fn start_awaits_network_owner(&self, slot: Slot) -> bool {
-        self.joined_owner(slot).is_some_and(|it| self.running_network_owner(&it.name).is_none())
+    pub fn start_awaits_namespace_owner(&self, slot: Slot) -> bool {
+        self.joined_owner(slot).is_some_and(|it| self.running_namespace_owner(&it.name).is_none())
     }
 
     /// Returns true if this workload's next container cannot be created yet, because the workload
     /// whose network namespace it will share is not known to be running.
-    pub fn create_awaits_network_owner(&self) -> bool {
+    pub fn create_awaits_namespace_owner(&self) -> bool {
         let name = self.next_manifest().spec.network.owner();
-        name.is_some_and(|name| self.running_network_owner(name).is_none())
+        name.is_some_and(|name| self.running_namespace_owner(name).is_none())
     }
 
     /// Returns the workload's network owners that are not running, for display in its status.
-    pub fn stopped_network_owners(&self) -> Vec<UnmetDependency> {
-        let owners = self.network_owners.iter();
+    pub fn stopped_namespace_owners(&self) -> Vec<UnmetDependency> {
+        let owners = self.namespace_owners.iter();
         let stopped = owners.filter(|(_, state)| matches!(state, OwnerState::Stopped(_)));
         let unmet = stopped.map(|(name, _)| UnmetDependency {
             key: WorkloadKey { application: self.key().application.clone(), name: name.clone() },

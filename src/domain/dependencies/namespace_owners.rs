@@ -5,28 +5,28 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::domain::ids::{Uid, WorkloadKey};
 use crate::domain::state::Cx;
-use crate::domain::workload::network_owner::OwnerState;
+use crate::domain::workload::namespace_owner::OwnerState;
 use crate::domain::workload::{Slot, Workload};
 
 /// Maps each network owner to the workloads that share its network namespace. Unlike the dependency
 /// index, this index also covers containers from older manifests, such as after a rollback.
 #[derive(Debug, Default)]
-pub(crate) struct NetworkOwners(BTreeMap<WorkloadKey, BTreeSet<Uid>>);
+pub(crate) struct NamespaceOwners(BTreeMap<WorkloadKey, BTreeSet<Uid>>);
 
-impl NetworkOwners {
+impl NamespaceOwners {
     /// Updates the workload `uid` with the current state of the workloads whose network namespace
     /// it shares. Called before the workload is reconciled.
     pub fn refresh(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
         let mut states = BTreeMap::new();
-        for name in workload.network_owner_names() {
+        for name in workload.namespace_owner_names() {
             let application = workload.key().application.clone();
             let key = WorkloadKey { application, name: name.clone() };
             states.insert(name, owner_state(cx, &key));
             self.0.entry(key).or_default().insert(uid.clone());
         }
         if let Some(workload) = cx.workloads.get_mut(uid) {
-            workload.set_network_owners(states);
+            workload.set_namespace_owners(states);
         }
     }
 
@@ -36,7 +36,7 @@ impl NetworkOwners {
         let Some(key) = cx.workloads.get(uid).map(Workload::key) else { return };
         let Some(users) = self.0.get_mut(key) else { return };
         let state = owner_state(cx, key);
-        let seen_by = |user: &Uid| cx.workloads.get(user)?.network_owner_state(&key.name);
+        let seen_by = |user: &Uid| cx.workloads.get(user)?.namespace_owner_state(&key.name);
         users.retain(|user| seen_by(user).is_some());
         let outdated: Vec<Uid> =
             users.iter().filter(|user| seen_by(user) != Some(&state)).cloned().collect();

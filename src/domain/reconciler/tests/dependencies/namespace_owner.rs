@@ -32,7 +32,7 @@ fn container<'a>(world: &'a World, name: &str) -> &'a FakeContainer {
 fn assert_shares_network(world: &World) {
     let (vpn, app) = (container(world, "vpn"), container(world, "app"));
     assert!(vpn.is_live() && app.is_live(), "{vpn:?} {app:?}");
-    let owner = app.labels().network_owner.as_deref().unwrap();
+    let owner = app.labels().namespace_owner.as_deref().unwrap();
     assert_eq!((&owner.container, owner.started_at_ns), (&vpn.id, vpn.started_at_ns));
     assert_eq!(world.running_count(), 2);
 }
