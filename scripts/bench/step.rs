@@ -112,7 +112,7 @@ fn measure_update(count: usize) -> Result<f64> {
     let mut updated = workload_manifest(0)?;
     updated.spec.env.insert("VERSION".to_owned(), "2".to_owned());
     let condition = Condition::Running;
-    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    let dependency = Dependency::new(condition);
     for record in &mut records[1..] {
         Arc::make_mut(&mut record.manifest).spec.depends_on.insert(updated.key.clone(), dependency);
         record.current.as_mut().ok_or("no container")?.spec_hash = spec_hash(&record.manifest);
@@ -229,7 +229,7 @@ fn measure_unblocking(count: usize) -> Result<f64> {
                 manifest.spec.restart.policy = RestartPolicy::Never;
             } else {
                 let condition = Condition::Failed;
-                let dependency = Dependency { condition, on_update: condition.default_on_update() };
+                let dependency = Dependency::new(condition);
                 manifest.spec.depends_on.insert(awaited.clone(), dependency);
                 record.current = None;
             }

@@ -246,11 +246,12 @@ fn blocked_by(
     now: BootInstant,
 ) -> Option<DeployResult> {
     let AwaitedDependency { key, condition, status } = dependency;
-    let advice = condition.unsatisfiable_reason(status)?;
+    let advice = condition.blocked_reason(status)?;
     // Until the dependency's own deploy has ended, its state may be that of its old container.
     let may_change = status.is_some_and(|status| {
         own_result(status, node, now).reason.status() == DeployStatus::Progressing
             && !condition.is_ruled_out_by_spec(status)
+            && !condition.is_failed_by_health(status)
     });
     let message = format!("blocked by dependency {key}: {advice}");
     (!may_change).then(|| DeployReason::DependencyBlocked.because(message))
@@ -331,8 +332,17 @@ mod tests {
         let done = job(State::SucceededOk, |_| {});
         let updating = job(State::SucceededOk, |it| it.observed_generation = 1);
         let service = new_status();
+        let unhealthy = |phase| {
+            job(State::RunningOk, |it| {
+                (it.health, it.rollout.phase) = (Some(Health::Unhealthy), phase)
+            })
+        };
+        let [unhealthy, verifying] =
+            [RolloutPhase::Complete, RolloutPhase::Verifying].map(unhealthy);
         for (condition, status, expected) in [
             (Condition::Running, None, DependencyBlocked),
+            (Condition::Healthy, Some(&unhealthy), DependencyBlocked),
+            (Condition::Healthy, Some(&verifying), Pending),
             (Condition::Running, Some(&done), DependencyBlocked),
             (Condition::Running, Some(&updating), Pending),
             (Condition::Running, Some(&service), Pending),

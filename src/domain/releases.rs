@@ -155,7 +155,7 @@ fn is_prepared(cx: &Cx, member: &Workload) -> bool {
     };
     let mut dependencies = member.record().manifest.spec.depends_on.iter();
     let is_blocked = dependencies.any(|(key, dependency)| match cx.workloads.by_key(key) {
-        _ if dependency.condition == Condition::Failed => false,
+        _ if dependency.condition == Condition::Failed || !dependency.required => false,
         Some(other) => {
             let readiness = other.dependencies().readiness;
             id(other) != id(member)

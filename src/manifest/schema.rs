@@ -191,7 +191,7 @@ pub const HEALTH_CHECK: Schema = Schema {
 
 /// The keys of a `spec.dependsOn` value that is given as a mapping.
 pub const DEPENDENCY: Schema =
-    Schema { path: "spec.dependsOn.NAME", keys: &["condition", "onUpdate"] };
+    Schema { path: "spec.dependsOn.NAME", keys: &["condition", "onUpdate", "required"] };
 
 /// The keys allowed under `spec.log` in a workload manifest.
 pub const LOG: Schema =

@@ -77,7 +77,7 @@ pub fn build_manifest(workload: &TestWorkload) -> Arc<WorkloadManifest> {
     spec.resources.cpu_bind = workload.label == 1 && workload.version == 1;
     spec.health_check = health_check_for(workload.check);
     for &TestDependency(other, condition, on_update) in workload.depends_on.iter().flatten() {
-        spec.depends_on.insert(key(other), Dependency { condition, on_update });
+        spec.depends_on.insert(key(other), Dependency { condition, on_update, required: true });
     }
     // `label` reaches the labels in only one version, so that most changes keep the container.
     let labels = [("label".to_owned(), (workload.label == 1 && workload.version == 2).to_string())]

@@ -82,7 +82,7 @@ impl<'a> DependencyIndex<'a> {
     ) -> impl Iterator<Item = AwaitedDependency<'s>> {
         let declared = &status.manifest.spec.depends_on;
         status.waits.unmet_dependencies.iter().filter_map(move |UnmetDependency { key, .. }| {
-            let condition = declared.get(key)?.condition;
+            let condition = declared.get(key).filter(|it| it.required)?.condition;
             let is_local = self.find_remote(status, key).is_none();
             is_local.then(|| AwaitedDependency { key, condition, status: self.find(key) })
         })
@@ -101,6 +101,7 @@ impl<'a> DependencyIndex<'a> {
                     state: remote.state().to_owned(),
                     node_down: remote.state() == AGENT_DISCONNECTED,
                     awaited,
+                    optional: !dependency.required,
                     ..wire::Dependency::default()
                 };
             }
@@ -112,12 +113,13 @@ impl<'a> DependencyIndex<'a> {
                 since: other.map_or(0, |other| to_wall_ms(other.state_since, now)),
                 awaited,
                 blocked_reason: condition
-                    .unsatisfiable_reason(other)
-                    .filter(|_| awaited)
+                    .blocked_reason(other)
+                    .filter(|_| awaited && dependency.required)
                     .unwrap_or_default(),
                 unsatisfiable: awaited
                     && other.is_some_and(|other| condition.is_ruled_out_by_spec(other)),
                 node_down: false,
+                optional: !dependency.required,
             }
         });
         all.collect()

@@ -287,6 +287,9 @@ pub struct Dependency {
     /// Whether the dependency is on another node of the cluster, and that node is down.
     #[serde(skip_serializing_if = "is_zero")]
     pub node_down: bool,
+    /// Whether the dependency has `required: false`.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub optional: bool,
 }
 
 /// The progress of an image pull.

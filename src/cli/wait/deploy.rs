@@ -131,7 +131,7 @@ pub(super) fn blocked_reason(watches: &[RolloutWatch], workload: &Workload) -> O
     if result.reason == DeployReason::WaitingForNode {
         return None;
     }
-    workload.dependencies.iter().find_map(|dependency| {
+    workload.dependencies.iter().filter(|it| !it.optional).find_map(|dependency| {
         // If the dependency has an instance on the same node, only that instance counts. Otherwise
         // any instance can meet the dependency.
         let instances = watches.iter().filter(|watch| watch.key == dependency.name);

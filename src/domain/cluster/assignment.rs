@@ -258,6 +258,8 @@ impl Allocation {
 
 /// The state of an instance whose node is down.
 pub const AGENT_DISCONNECTED: &str = "AgentDisconnected";
+/// The state of a workload that has no instance.
+pub const NOT_SCHEDULED: &str = "NotScheduled";
 
 /// The state of a workload on other nodes, copied for a node whose workloads depend on it.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

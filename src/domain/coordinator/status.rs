@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use super::dependencies::{Holds, NOT_SCHEDULED, Waits};
+use super::dependencies::{Holds, Waits};
 use super::scheduler::{self, NotScheduled};
 use super::view::{ClusterView, NodeState, NodeView, PlacedInstance};
 use super::{rollout, tags};
-use crate::domain::cluster::assignment::{AGENT_DISCONNECTED, Assignment};
+use crate::domain::cluster::assignment::{AGENT_DISCONNECTED, Assignment, NOT_SCHEDULED};
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::cluster::membership::Challenge;

@@ -71,7 +71,11 @@ mod tests {
     fn graph(edges: &[(&str, &str)]) -> Graph {
         let mut graph = Graph::new();
         for (from, to) in edges {
-            let edge = Dependency { condition: Condition::Running, on_update: OnUpdate::Restart };
+            let edge = Dependency {
+                condition: Condition::Running,
+                on_update: OnUpdate::Restart,
+                required: true,
+            };
             graph.entry(key(from)).or_default().insert(key(to), edge);
         }
         graph

@@ -273,7 +273,8 @@ fn unmet_dependencies<'a>(
     let is_waiting = workload.record().desired == Desired::Running && !workload.is_admitted();
     let all = workload.record().manifest.spec.depends_on.iter().filter(move |_| is_waiting);
     all.filter_map(move |(key, &desired)| {
-        let Dependency { condition, on_update } = workload.effective_dependency(key, desired)?;
+        let Dependency { condition, on_update, required } =
+            workload.effective_dependency(key, desired)?;
         let other = cx.workloads.by_key(key);
         let readiness = other.map(|other| other.dependencies().readiness).unwrap_or_default();
         // If a running workload and its dependency are both being updated, wait for the
@@ -289,7 +290,17 @@ fn unmet_dependencies<'a>(
             Some(_) => readiness.meets(condition) && !is_being_replaced,
             None => remote.is_met(workload, key, condition) || remote.may_skip(workload),
         };
-        (!is_met).then(|| UnmetDependency { key: key.clone(), condition, is_being_replaced })
+        let is_skipped = !required
+            && match other {
+                Some(other) if other.record().desired != Desired::Running => true,
+                Some(_) => readiness.is_failing(condition),
+                None => remote.is_unavailable(workload, key),
+            };
+        (!is_met && !is_skipped).then(|| UnmetDependency {
+            key: key.clone(),
+            condition,
+            is_being_replaced,
+        })
     })
 }
 

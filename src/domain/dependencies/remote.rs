@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::DependencyGraph;
 use super::removal::needs_dependencies;
-use crate::domain::cluster::assignment::{RemoteDependency, version_digest};
+use crate::domain::cluster::assignment::{
+    AGENT_DISCONNECTED, NOT_SCHEDULED, RemoteDependency, version_digest,
+};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::record::Desired;
 use crate::domain::spec::Condition;
@@ -70,6 +72,18 @@ impl RemoteDependencies {
     ) -> bool {
         let state = self.states.as_ref().and_then(|states| states.get(key));
         dependent.is_from_cluster() && state.is_some_and(|state| state.met.contains(&condition))
+    }
+
+    /// Returns true if the workload `key`, which is not on this node, is known to be missing,
+    /// stopped, failing or cut off. The cluster does not report its health.
+    pub(super) fn is_unavailable(&self, dependent: &Workload, key: &WorkloadKey) -> bool {
+        let is_down = |remote: &RemoteDependency| {
+            remote.met.contains(&Condition::Failed)
+                || [AGENT_DISCONNECTED, NOT_SCHEDULED].contains(&remote.state.as_str())
+                || State::parse(&remote.state) == Some(State::StoppedOk)
+        };
+        !dependent.is_from_cluster()
+            || self.states.as_ref().is_some_and(|states| states.get(key).is_none_or(is_down))
     }
 
     /// Returns true if `dependent` may start without its dependencies on other nodes. This lets a

@@ -2,6 +2,7 @@
 //! action.
 
 use crate::domain::record::Desired;
+use crate::domain::runtime::Health;
 use crate::domain::spec::{Condition, CrashLoopPolicy, HealthCheck, RestartPolicy, Test};
 use crate::domain::status::{RolloutPhase, RuntimeState, State, WorkloadStatus};
 
@@ -31,6 +32,24 @@ impl Condition {
             let (reason, command) = terminal_reason(status)?;
             Some(format!("{reason}; run `bargee {command} {key}` to try again"))
         })
+    }
+
+    /// Like [`Self::unsatisfiable_reason`], but also reports an unhealthy dependency. That one may
+    /// recover, but a deploy does not wait for it.
+    pub fn blocked_reason(self, other: Option<&WorkloadStatus>) -> Option<String> {
+        self.unsatisfiable_reason(other).or_else(|| {
+            let key = &other.filter(|status| self.is_failed_by_health(status))?.manifest.key;
+            Some(format!("the dependency is unhealthy; run `bargee describe {key}` for details"))
+        })
+    }
+
+    /// Returns true if this condition is `healthy`, and the dependency is unhealthy with no update
+    /// or rollback ahead.
+    pub fn is_failed_by_health(self, status: &WorkloadStatus) -> bool {
+        self == Self::Healthy
+            && status.state == State::RunningOk
+            && status.health == Some(Health::Unhealthy)
+            && !matches!(status.rollout.phase, RolloutPhase::Progressing | RolloutPhase::Verifying)
     }
 
     /// Returns true if a dependency's spec rules out the condition that its dependent waits for,
@@ -108,7 +127,6 @@ pub(crate) mod tests {
     use crate::domain::ids::{BootId, DnsLabel, Source, Uid, WorkloadKey};
     use crate::domain::reconcile::status_builder;
     use crate::domain::record::WorkloadRecord;
-    use crate::domain::runtime::Health;
     use crate::domain::spec::{Check, Spec, WorkloadManifest};
     use crate::domain::time::{BootInstant, Now};
     use crate::domain::timing::{Context, Timing};

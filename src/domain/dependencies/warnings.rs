@@ -54,7 +54,7 @@ mod tests {
             let (mut db, mut web) = (old_db.clone(), old_db.clone());
             db.spec.health_check = check;
             web.key = WorkloadKey::parse("shop/web").unwrap();
-            let dependency = Dependency { condition, on_update: condition.default_on_update() };
+            let dependency = Dependency::new(condition);
             web.spec.depends_on.insert(db.key.clone(), dependency);
             let together =
                 missing_health_checks(&[&web, &db], |_| Some(&old_db), |_| image_has_check);

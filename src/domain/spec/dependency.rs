@@ -13,6 +13,16 @@ pub struct Dependency {
     pub condition: Condition,
     /// How the dependent workload is treated while the dependency is updated.
     pub on_update: OnUpdate,
+    /// False if the dependent workload starts anyway when the dependency is missing, stopped,
+    /// failing or unhealthy.
+    pub required: bool,
+}
+
+impl Dependency {
+    /// Returns a required dependency with the default `onUpdate` of `condition`.
+    pub fn new(condition: Condition) -> Self {
+        Self { condition, on_update: condition.default_on_update(), required: true }
+    }
 }
 
 /// The condition that a dependency must meet before a dependent workload starts.

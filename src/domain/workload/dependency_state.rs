@@ -88,6 +88,8 @@ pub struct Readiness {
     conditions_met: [bool; Condition::NAMES.len()],
     /// Whether each condition is met or may still be met without the user's help.
     conditions_possible: [bool; Condition::NAMES.len()],
+    /// Whether the workload should run, but has failed to meet each condition.
+    conditions_failing: [bool; Condition::NAMES.len()],
     /// True if the workload is about to be replaced by a new revision.
     pub update_pending: bool,
     /// True if a new revision will replace the workload without the user's help, even if it first
@@ -115,15 +117,20 @@ impl Readiness {
         let is_up_to_date =
             status.state != State::RunningOk || !workload.needs_inspect(Slot::Current);
         let mut conditions_met = [false; Condition::NAMES.len()];
-        let mut conditions_possible = conditions_met;
+        let (mut conditions_possible, mut conditions_failing) = (conditions_met, conditions_met);
         for &(_, condition) in Condition::NAMES {
             conditions_possible[condition as usize] =
                 condition.unsatisfiable_reason(Some(status)).is_none();
             conditions_met[condition as usize] = is_up_to_date && condition.is_met_by(Some(status));
+            conditions_failing[condition as usize] = status.desired == Desired::Running
+                && (!conditions_possible[condition as usize]
+                    || condition.is_failed_by_health(status)
+                    || Condition::Failed.is_met_by(Some(status)));
         }
         Self {
             conditions_met,
             conditions_possible,
+            conditions_failing,
             update_expected: false,
             update_pending: workload.record.desired == Desired::Running
                 && workload.needs_update()
@@ -144,6 +151,12 @@ impl Readiness {
     /// Returns true if the workload meets `condition`, so a dependent waiting for it may start.
     pub fn meets(&self, condition: Condition) -> bool {
         self.conditions_met[condition as usize]
+    }
+
+    /// Returns true if a dependent that does not require the workload should stop waiting for
+    /// `condition`.
+    pub fn is_failing(&self, condition: Condition) -> bool {
+        self.conditions_failing[condition as usize] && !self.update_expected
     }
 
     /// Returns true if the workload should come to meet `condition` without the user's help. A

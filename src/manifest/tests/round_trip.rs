@@ -276,8 +276,13 @@ fn env() -> impl Strategy<Value = (BTreeMap<String, String>, BTreeMap<String, En
 fn depends_on() -> impl Strategy<Value = BTreeMap<WorkloadKey, Dependency>> {
     let conditions: Vec<Condition> = Condition::NAMES.iter().map(|(_, value)| *value).collect();
     let updates = vec![OnUpdate::Restart, OnUpdate::Wait, OnUpdate::Ignore];
-    let dependency = (proptest::sample::select(conditions), proptest::sample::select(updates))
-        .prop_map(|(condition, on_update)| Dependency { condition, on_update });
+    let dependency =
+        (proptest::sample::select(conditions), proptest::sample::select(updates), any::<bool>())
+            .prop_map(|(condition, on_update, required)| Dependency {
+                condition,
+                on_update,
+                required,
+            });
     let key =
         (application(), label()).prop_map(|(application, name)| WorkloadKey { application, name });
     proptest::collection::btree_map(key, dependency, 0..4)

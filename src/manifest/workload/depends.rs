@@ -69,19 +69,19 @@ fn key(name: &str, own_application: &DnsLabel) -> Result<WorkloadKey, String> {
 }
 
 /// Parses one entry of `spec.dependsOn`: either just a condition such as `healthy`, or a mapping
-/// with `condition` and `onUpdate`.
+/// with `condition`, `onUpdate` and `required`.
 fn dependency(field: &Field) -> Option<Dependency> {
     let condition = choice(Condition::NAMES);
     if !field.is_mapping() {
-        let condition = condition(field)?;
-        return Some(Dependency { condition, on_update: condition.default_on_update() });
+        return condition(field).map(Dependency::new);
     }
     let members = field.members(&schema::DEPENDENCY)?;
     let condition = members.required("condition", condition);
     let on_update = members.optional("onUpdate", choice(ON_UPDATE));
+    let required = members.optional("required", enums::flag).unwrap_or(true);
     let condition = condition?;
     let on_update = on_update.unwrap_or(condition.default_on_update());
-    members.if_valid(Dependency { condition, on_update })
+    members.if_valid(Dependency { condition, on_update, required })
 }
 
 /// Renders `spec.dependsOn` in its shortest form, omitting a default `onUpdate` and the application
@@ -90,14 +90,19 @@ pub fn render(
     depends_on: &BTreeMap<WorkloadKey, Dependency>,
     own_application: &DnsLabel,
 ) -> BTreeMap<String, Value> {
-    let all = depends_on.iter().map(|(key, Dependency { condition, on_update })| {
+    let all = depends_on.iter().map(|(key, dependency)| {
+        let Dependency { condition, on_update, required } = dependency;
         let is_own = key.application == *own_application;
         let name = if is_own { key.name.to_string() } else { key.to_string() };
-        if *on_update == condition.default_on_update() {
+        if *dependency == Dependency::new(*condition) {
             return (name, json!(condition.as_str()));
         }
         let on_update = enums::name_of(ON_UPDATE, on_update);
-        (name, json!({"condition": condition.as_str(), "onUpdate": on_update}))
+        let mut value = json!({"condition": condition.as_str(), "onUpdate": on_update});
+        if !required {
+            value["required"] = false.into();
+        }
+        (name, value)
     });
     all.collect()
 }

@@ -231,8 +231,10 @@ pub fn depend_on_owner(members: &Members, mut spec: Spec, context: &ParseContext
     let key = WorkloadKey { application: context.application()?, name: name.clone() };
     // The agent already restarts this workload whenever the workload that owns the network
     // namespace restarts, so the dependency can ignore updates.
-    let implied = Dependency { condition: Condition::Running, on_update: OnUpdate::Ignore };
+    let implied =
+        Dependency { condition: Condition::Running, on_update: OnUpdate::Ignore, required: true };
     let dependency = spec.depends_on.entry(key).or_insert(implied);
+    dependency.required = true;
     if matches!(dependency.condition, Condition::Succeeded | Condition::Failed) {
         return members.get("dependsOn")?.reject(format_args!(
             "{name} must be running, because this workload shares its network"

@@ -16,7 +16,8 @@ use crate::support::fake_backend::{FakeBackend, TestServer, modified, serve, sto
 /// Returns a stopped workload of the application `my-app`, with its name as its UID.
 fn service(name: &str, dependency: Option<&str>) -> WorkloadStatus {
     let key = dependency.map(|name| WorkloadKey::parse(&format!("my-app/{name}")).unwrap());
-    let edge = Dependency { condition: Condition::Running, on_update: OnUpdate::Restart };
+    let edge =
+        Dependency { condition: Condition::Running, on_update: OnUpdate::Restart, required: true };
     modified(stopped("my-app", name, name), |status| {
         Arc::make_mut(&mut status.manifest).spec.depends_on.extend(key.map(|key| (key, edge)));
     })

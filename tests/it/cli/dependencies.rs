@@ -35,7 +35,10 @@ fn with_dependencies(
     dependencies: &[(&str, Condition)],
 ) -> WorkloadStatus {
     let dependency = |(name, condition): &(&str, Condition)| {
-        (shop(name), Dependency { condition: *condition, on_update: OnUpdate::Ignore })
+        (
+            shop(name),
+            Dependency { condition: *condition, on_update: OnUpdate::Ignore, required: true },
+        )
     };
     let declared = Arc::make_mut(&mut view.manifest);
     declared.spec.depends_on = dependencies.iter().map(dependency).collect();

@@ -153,6 +153,7 @@ pub(super) fn reported_workload(status: &InstanceStatus, role: Role) -> wire::Wo
         blocked_reason: dependency.blocked_reason,
         unsatisfiable: dependency.unsatisfiable,
         node_down: dependency.node_down,
+        optional: false,
     });
     let deployed = details.result_reason.map(|it| it.because(details.result_message.join()));
     wire::Workload {
@@ -274,7 +275,11 @@ mod tests {
         let spec = &mut Arc::make_mut(&mut status.manifest).spec;
         spec.depends_on.insert(
             WorkloadKey::parse("shop/x").unwrap(),
-            Dependency { condition: Condition::Healthy, on_update: OnUpdate::Restart },
+            Dependency {
+                condition: Condition::Healthy,
+                on_update: OnUpdate::Restart,
+                required: true,
+            },
         );
         status.health = Some(Health::Healthy);
         status.pull.error_reason = Some(PullErrorReason::RateLimited);

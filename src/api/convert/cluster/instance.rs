@@ -100,6 +100,10 @@ fn set_desired_state(
         });
         item.dependencies = dependencies.collect();
     }
+    for (key, _) in manifest.spec.depends_on.iter().filter(|(_, edge)| !edge.required) {
+        let name = key.to_string();
+        item.dependencies.iter_mut().for_each(|it| it.optional |= it.name == name);
+    }
     item.rollout.generation = generation;
     if summary.status.is_none_or(|status| status.generation != generation) {
         item.rollout.phase = RolloutPhase::Progressing;

@@ -8,16 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::view::{ClusterView, PlacedInstance};
 use super::{rollout, scheduler};
-use crate::domain::cluster::assignment::{AGENT_DISCONNECTED, Assignment, RemoteDependency};
+use crate::domain::cluster::assignment::{
+    AGENT_DISCONNECTED, Assignment, NOT_SCHEDULED, RemoteDependency,
+};
 use crate::domain::cluster::desired::ParsedWorkload;
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
 use crate::domain::spec::Condition;
 use crate::domain::status::State;
 
 mod update;
-
-/// The state of a workload that has no instance.
-pub(super) const NOT_SCHEDULED: &str = "NotScheduled";
 
 /// Returns the state of a workload for dependents on other nodes, given the distinct
 /// [`instance_states`] of all its nodes.

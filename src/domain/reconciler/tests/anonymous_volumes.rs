@@ -77,7 +77,7 @@ fn waits_for(
 fn scaling_replaces_the_first_replica_and_never_runs_both() {
     let web = |db: &WorkloadManifest| {
         let condition = Condition::Running;
-        let dependency = Dependency { condition, on_update: condition.default_on_update() };
+        let dependency = Dependency::new(condition);
         workload("web", |spec| spec.depends_on = [(db.key.clone(), dependency)].into())
     };
     let (single, scaled) = (replica("db", "db-1"), replica("db-1", "db"));

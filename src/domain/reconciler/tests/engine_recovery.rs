@@ -98,7 +98,7 @@ fn blocked_workload_starts_after_its_dependency() {
     let mut world = running_world(None);
     world.fail_next(FaultPoint::Start, &[RestartRequired; 2]);
     let condition = Condition::Running;
-    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    let dependency = Dependency::new(condition);
     let web = workload("web", |_| {}).key.clone();
     world.apply(&[&workload("proxy", |spec| spec.depends_on.extend([(web, dependency)]))]);
     world.advance(5_000);
@@ -115,7 +115,7 @@ fn blocked_workload_starts_after_its_dependency() {
 #[test]
 fn update_interrupted_by_an_engine_restart_starts_after_its_dependency() {
     let condition = Condition::Running;
-    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    let dependency = Dependency::new(condition);
     let proxy = |image: &str| {
         workload("proxy", |spec| {
             spec.image = image.to_owned();
@@ -215,7 +215,7 @@ fn command_delays_an_update_but_not_a_drain() {
 fn start_that_waited_for_the_command_also_waits_for_its_restarted_dependency() {
     let mut world = world_with_running_command();
     let condition = Condition::Running;
-    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    let dependency = Dependency::new(condition);
     let db = workload("db", |_| {}).key.clone();
     world.apply(&[&workload("proxy", |spec| spec.depends_on.extend([(db, dependency)]))]);
     kill_engine(&mut world);
@@ -408,7 +408,7 @@ fn world_with_stopping_dependent() -> World {
     let mut world = running_world(None);
     report_daemon(&mut world, BootInstant(1));
     let condition = Condition::Running;
-    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    let dependency = Dependency::new(condition);
     world.engine.ignores_sigterm.push("proxy");
     for image in ["image:1", "image:2"] {
         world.advance(31_000);

@@ -141,7 +141,11 @@ fn old_revision_is_not_restarted_during_a_pull_if_its_port_has_moved() {
 fn update_that_has_lost_its_old_port_continues_once_its_dependency_runs() {
     for mut world in worlds() {
         let (mut updated, dependency) = ((*server("a", 90)).clone(), server("db", 91));
-        let edge = Dependency { condition: Condition::Running, on_update: OnUpdate::Restart };
+        let edge = Dependency {
+            condition: Condition::Running,
+            on_update: OnUpdate::Restart,
+            required: true,
+        };
         updated.spec.depends_on.insert(dependency.key.clone(), edge);
         world.apply(&[&Arc::new(updated), &server("new", 80)]);
         crash_until_port_has_moved(&mut world);
@@ -166,7 +170,11 @@ fn workload_hands_its_port_to_its_own_dependency() {
     for mut world in worlds() {
         let proxy = server("proxy", 80);
         let mut dependent = (*server("a", 90)).clone();
-        let edge = Dependency { condition: Condition::Running, on_update: OnUpdate::Restart };
+        let edge = Dependency {
+            condition: Condition::Running,
+            on_update: OnUpdate::Restart,
+            required: true,
+        };
         dependent.spec.depends_on.insert(proxy.key.clone(), edge);
         world.apply(&[&Arc::new(dependent), &proxy]);
         assert_running(&world, &["a:90", "b:81", "c:82", "proxy:80"]);

@@ -30,7 +30,8 @@ pub(super) fn with_snapshot(spec: &mut Spec) {
 fn needs(name: &str, condition: Condition) -> impl FnOnce(&mut Spec) {
     let key = member(name).key.clone();
     move |spec| {
-        spec.depends_on.insert(key, Dependency { condition, on_update: OnUpdate::Ignore });
+        spec.depends_on
+            .insert(key, Dependency { condition, on_update: OnUpdate::Ignore, required: true });
     }
 }
 

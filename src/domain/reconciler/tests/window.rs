@@ -153,7 +153,7 @@ fn polled_image_is_deployed_in_the_window_without_the_registry() {
 fn dependent_starts_its_old_version_after_a_reboot_and_is_updated_after_its_dependency() {
     let api = |number: u32| {
         let condition = Condition::Running;
-        let edge = Dependency { condition, on_update: condition.default_on_update() };
+        let edge = Dependency::new(condition);
         workload("api", |spec| {
             spec.image = format!("api:{number}");
             spec.depends_on = [(version(1, |_| {}).key.clone(), edge)].into();
@@ -179,7 +179,7 @@ fn dependent_starts_its_old_version_after_a_reboot_and_is_updated_after_its_depe
 fn updates_and_first_starts_behind_a_window_report_it_and_old_versions_survive_a_reboot() {
     let dependent = |name: &str, number: u32, of: &str| {
         let condition = Condition::Running;
-        let edge = Dependency { condition, on_update: condition.default_on_update() };
+        let edge = Dependency::new(condition);
         workload(name, |spec| {
             spec.image = format!("{name}:{number}");
             spec.depends_on = [(workload(of, |_| {}).key.clone(), edge)].into();

@@ -161,7 +161,7 @@ fn with_port(name: &str, port: u16) -> Arc<WorkloadManifest> {
 /// Builds a manifest for `name` that needs `dependency` to be running.
 fn dependent(name: &str, dependency: &str) -> Arc<WorkloadManifest> {
     let condition = Condition::Running;
-    let edge = Dependency { condition, on_update: condition.default_on_update() };
+    let edge = Dependency::new(condition);
     workload(name, |spec| {
         spec.depends_on = [(key(dependency), edge)].into();
         spec.restart.delay = Millis(1_000);

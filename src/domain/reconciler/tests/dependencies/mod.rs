@@ -20,7 +20,7 @@ fn dependent(name: &str, others: &[(&str, Condition)]) -> Arc<WorkloadManifest> 
 }
 
 fn add_dependency(spec: &mut Spec, other: &str, condition: Condition) {
-    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    let dependency = Dependency::new(condition);
     spec.depends_on.insert(key(other), dependency);
 }
 

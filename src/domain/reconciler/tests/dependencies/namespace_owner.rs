@@ -9,7 +9,11 @@ fn app(policy: RestartPolicy) -> Arc<WorkloadManifest> {
     workload("app", |spec| {
         spec.restart.policy = policy;
         spec.network = Network::Workload(key("vpn").name);
-        let implied = Dependency { condition: Condition::Running, on_update: OnUpdate::Ignore };
+        let implied = Dependency {
+            condition: Condition::Running,
+            on_update: OnUpdate::Ignore,
+            required: true,
+        };
         spec.depends_on.insert(key("vpn"), implied);
     })
 }

@@ -30,7 +30,7 @@ fn random_manifest(random: &mut Random, index: usize, tag: u32) -> Arc<WorkloadM
         for other in &NAMES[index + 1..] {
             if random.below(2) == 0 {
                 let on_update = [OnUpdate::Restart, OnUpdate::Ignore][random.below(4) / 3];
-                let dependency = Dependency { condition: Running, on_update };
+                let dependency = Dependency { condition: Running, on_update, required: true };
                 spec.depends_on.insert(key(other), dependency);
             }
         }

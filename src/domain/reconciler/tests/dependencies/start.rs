@@ -3,7 +3,7 @@
 use super::*;
 use crate::domain::protocol::Rejection;
 use crate::domain::runtime::Health;
-use crate::domain::spec::{Check, HealthCheck, Rerun, Test};
+use crate::domain::spec::{Check, HealthCheck, OnUnhealthy, Rerun, Test};
 use crate::limits;
 
 use Condition::{Failed, Healthy, Running, Started, Succeeded};
@@ -306,4 +306,36 @@ fn chain_of_fifty_starts_in_dependency_order() {
     world.apply(&[&standalone("w50")]);
     let expected: Vec<String> = (0..=50).rev().map(name).collect();
     assert_eq!(start_order(&world), expected);
+}
+
+#[test]
+fn optional_dependency_is_awaited_until_it_is_met_or_fails() {
+    let db = workload("db", |spec| {
+        let check = Check::new(Test::Shell("true".to_owned()));
+        let check = Check { on_unhealthy: OnUnhealthy::Report, ..check };
+        spec.health_check = Some(HealthCheck::On(check));
+        spec.restart.policy = RestartPolicy::Never;
+    });
+    let web = workload("web", |spec| {
+        spec.depends_on
+            .insert(key("db"), Dependency { required: false, ..Dependency::new(Healthy) });
+    });
+    let endings: [fn(&mut World); 5] = [
+        |world| world.set_health("db", Health::Healthy),
+        |world| world.set_health("db", Health::Unhealthy),
+        |world| world.exit("db", 1),
+        |world| _ = world.request_action("db", WorkloadAction::Stop),
+        |world| _ = world.request_action("db", WorkloadAction::Remove),
+    ];
+    for (index, end) in endings.into_iter().enumerate() {
+        let mut world = World::new();
+        world.apply(&[&web, &db]);
+        world.advance(10_000);
+        assert_eq!(world.state("web"), State::PendingWaitingToStart, "case {index}");
+        end(&mut world);
+        assert_eq!(world.state("web"), State::RunningOk, "case {index}");
+    }
+    let mut world = World::new();
+    world.apply(&[&web]);
+    assert_eq!(world.state("web"), State::RunningOk, "the dependency does not exist");
 }

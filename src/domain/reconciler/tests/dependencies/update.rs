@@ -150,7 +150,8 @@ fn on_update_setting_overrides_default_behavior() {
     let world = |on_update| {
         let mut world = World::new();
         let web = workload("web", |spec| {
-            spec.depends_on.insert(key("db"), Dependency { condition: Running, on_update });
+            spec.depends_on
+                .insert(key("db"), Dependency { condition: Running, on_update, required: true });
         });
         world.apply(&[&standalone("db"), &web]);
         world.advance(MINUTE);
@@ -171,7 +172,8 @@ fn on_update_setting_overrides_default_behavior() {
     let mut both = World::new();
     let web = workload("web", |spec| {
         let on_update = OnUpdate::Wait;
-        spec.depends_on.insert(key("db"), Dependency { condition: Running, on_update });
+        spec.depends_on
+            .insert(key("db"), Dependency { condition: Running, on_update, required: true });
     });
     both.apply(&[&standalone("db"), &web]);
     both.advance(MINUTE);

@@ -16,7 +16,10 @@ fn worlds() -> [World; 2] {
 /// Builds a workload with `onUpdate: ignore`, which is what Compose's `depends_on` becomes.
 fn service(name: &str, other: &str, condition: Condition) -> Arc<WorkloadManifest> {
     workload(name, |spec| {
-        spec.depends_on.insert(key(other), Dependency { condition, on_update: OnUpdate::Ignore });
+        spec.depends_on.insert(
+            key(other),
+            Dependency { condition, on_update: OnUpdate::Ignore, required: true },
+        );
     })
 }
 

@@ -94,7 +94,7 @@ fn old_failure_does_not_fail_a_generation_that_waits_for_a_dependency() {
     let migration = workload("migration", |spec| spec.restart.policy = RestartPolicy::Never);
     let mut fixed = WorkloadManifest::clone(&job_manifest(2));
     let condition = Condition::Succeeded;
-    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    let dependency = Dependency::new(condition);
     fixed.spec.depends_on.insert(migration.key.clone(), dependency);
     // The removal of the old container hangs, so its exit stays the workload's state.
     world.faults.hanging_calls.push("");

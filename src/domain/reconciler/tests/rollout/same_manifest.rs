@@ -169,7 +169,7 @@ fn rebuilt_dependent_waits_for_the_rebuilt_migration() {
         for mut world in worlds() {
             let job = workload("job", |spec| spec.restart.policy = RestartPolicy::Never);
             let condition = Condition::Succeeded;
-            let edge = Dependency { condition, on_update: condition.default_on_update() };
+            let edge = Dependency::new(condition);
             let web = workload("web", |spec| spec.depends_on = [(job.key.clone(), edge)].into());
             world.apply(&[&job, &web]);
             world.exit("job", 0);

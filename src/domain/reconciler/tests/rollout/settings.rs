@@ -249,7 +249,7 @@ fn crash_later_than_verify_for_after_a_rollback_is_an_ordinary_one() {
 }
 
 fn dependent(name: &str, other: &str, condition: Condition) -> Arc<WorkloadManifest> {
-    let dependency = Dependency { condition, on_update: OnUpdate::Restart };
+    let dependency = Dependency { condition, on_update: OnUpdate::Restart, required: true };
     workload(name, |spec| {
         spec.depends_on.insert(workload(other, |_| {}).key.clone(), dependency);
     })

@@ -102,7 +102,7 @@ pub(super) fn data_in_use(policy: RestartPolicy) -> World {
 /// Returns a copy of the manifest that depends on the workload `other` being running.
 fn with_dependency(manifest: Arc<WorkloadManifest>, other: &str) -> Arc<WorkloadManifest> {
     let condition = Condition::Running;
-    let dependency = Dependency { condition, on_update: condition.default_on_update() };
+    let dependency = Dependency::new(condition);
     let mut manifest = WorkloadManifest::clone(&manifest);
     manifest.spec.depends_on.insert(workload(other, |_| {}).key.clone(), dependency);
     Arc::new(manifest)
