@@ -26,6 +26,9 @@ static ALLOCATOR: ffi::CountingAllocator = ffi::CountingAllocator;
 fn main() -> ExitCode {
     ffi::use_one_arena();
     ffi::use_small_stacks();
+    if let Some(has_succeeded) = agent::run_if_helper(env::args_os().skip(1)) {
+        return if has_succeeded { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    }
     let service_manager = ServiceManager::take_from_environment();
     let exit = match run_command() {
         Outcome::Exit(exit) => exit,

@@ -1,6 +1,7 @@
 //! The handles that the agent's threads share.
 
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -52,6 +53,7 @@ pub struct AgentContext {
     /// The inbox of the monitor thread, which runs the reconciler.
     pub inbox: Sender<Message>,
     pub store: StoreId,
+    pub data_dir: Arc<Path>,
     pub pools: Arc<PoolActivity>,
     pub own_files: Arc<Mutex<OwnFiles>>,
     pub policy: Arc<Policy>,

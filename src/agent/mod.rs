@@ -25,6 +25,7 @@ use crate::{limits, store};
 
 pub use config_files::check_config_files;
 pub use engine::migration::{MIGRATION_FAILURES_VAR, migration_failures};
+pub use namespace_helper::run_if_helper;
 pub use shutdown::signals::ExitReason;
 
 mod alerts;
@@ -41,6 +42,7 @@ mod inventory;
 #[cfg_attr(not(feature = "iofog"), path = "iofog/disabled.rs")]
 mod iofog;
 mod monitor;
+mod namespace_helper;
 mod other_writers;
 mod own_files;
 mod panic;

@@ -229,6 +229,7 @@ fn create_context(
         pools: Arc::new(PoolActivity::new(config.workers.value)),
         own_files: Arc::new(OwnFiles::new(config).into()),
         waiting_clients: Arc::default(),
+        data_dir: Arc::from(config.data_dir.value.as_path()),
         secrets: Arc::new(Secrets::new(&config.data_dir.value)),
         credentials: Arc::new(RegistryCredentials::new(
             &config.data_dir.value,

@@ -118,6 +118,7 @@ impl Catalog {
     fn retain(&self, directory: &Path, is_kept: impl Fn(&Path) -> bool) -> io::Result<()> {
         for path in tree::children(directory)?.into_iter().filter(|path| !is_kept(path)) {
             let trashed = self.dir.join(TRASH).join(random::number()?.to_string());
+            projected_dir::reclaim(&path)?;
             fs::rename(&path, &trashed)?;
             sync_directory(directory)?;
             // If this fails, `apply_layout` tries again when it empties `trash/`, and logs errors.

@@ -121,6 +121,7 @@ serde_as_text! {
     WorkloadKey: WorkloadKey::parse,
     NodeName: NodeName::parse,
     Uid: |text| Ok(Uid::new(text)),
+    SnapshotId: |text| Ok(SnapshotId::new(text)),
     InstanceId: |text| Ok(InstanceId::new(text)),
     Token: |text| Ok(Token::new(text)),
     ContentDigest: |text| Ok(ContentDigest::new(text)),

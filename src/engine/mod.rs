@@ -28,6 +28,7 @@ use crate::domain::time::BootInstant;
 use crate::limits::SOCKET_PATH_BYTES;
 use crate::os::cancel::Cancel;
 use crate::os::http::stdcopy;
+use crate::os::user_namespace::IdMapping;
 use crate::os::{conntrack, sync, unix_socket};
 pub use docker::NetworkLease;
 pub use layers::{ImageLoad, LayerData};
@@ -190,6 +191,15 @@ impl Engine {
     /// been replaced.
     pub fn identity(&self) -> EngineResult<Option<EngineId>> {
         dispatch!(self, client => client.identity())
+    }
+
+    /// Returns how the IDs in containers map to the host's. Calls the engine only if
+    /// [`Engine::identity`] has not found out, and assumes the host's IDs if that fails too.
+    pub(crate) fn id_mapping(&self) -> IdMapping {
+        match self {
+            Self::Docker(docker) => docker.id_mapping(),
+            Self::Containerd(_) => IdMapping::Identity,
+        }
     }
 
     /// Returns true if `id`, the result of the last [`Engine::identity`] call, is known to come

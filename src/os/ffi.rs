@@ -1,6 +1,6 @@
 //! Operations that have no safe Rust API: allocator settings and statistics, the terminal size, the
-//! clock's NTP status, the sender of socket data, process descriptors, and capturing another
-//! thread's stack.
+//! clock's NTP status, the sender of socket data, process descriptors, user namespaces, and
+//! capturing another thread's stack.
 //! This is the only file in which `unsafe` is allowed.
 #![allow(unsafe_code)]
 
@@ -164,6 +164,12 @@ pub(crate) fn open_process(pid: u32) -> Option<OwnedFd> {
     let result = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0_u32) };
     // SAFETY: on success, the result is a new descriptor that has no other owner.
     (result >= 0).then(|| unsafe { OwnedFd::from_raw_fd(result as c_int) })
+}
+
+/// Moves this process into a user namespace. Fails if the process has more than one thread.
+pub(crate) fn enter_user_namespace(namespace: BorrowedFd<'_>) -> nix::Result<()> {
+    // SAFETY: `setns` takes two integers and accesses no memory.
+    Errno::result(unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWUSER) }).map(drop)
 }
 
 /// Returns the executable's load offset. Subtract it from a runtime address to get the

@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, SeekFrom, Timespec, Timestamps};
 use rustix::io::Errno;
 
+use super::user_namespace::Owner;
 use super::{mount, sync};
 use crate::limits::{COPY_CHUNK_BYTES, MAX_TREE_DEPTH};
 use crate::util::text::quoted;
@@ -106,6 +107,27 @@ impl Node {
         check_depth(depth)?;
         child.names()?.iter().try_for_each(|inner| child.remove_at_depth(inner, depth + 1))?;
         fs::remove_dir(self.path().join(name))
+    }
+
+    /// Gives `owner` the files in this tree that belong to the host's root, except for those that
+    /// have several names. Enters no subdirectory that has another owner.
+    pub fn hand_over(&self, owner: Owner) -> io::Result<()> {
+        self.hand_over_at_depth(owner, 0)
+    }
+
+    fn hand_over_at_depth(&self, owner: Owner, depth: usize) -> io::Result<()> {
+        let is_roots = self.metadata.uid() == 0 && self.hard_link_key().is_none();
+        if self.metadata.is_dir() && (is_roots || depth == 0) {
+            check_depth(depth)?;
+            for name in self.names()? {
+                let child = self.child_in_mount(&name)?;
+                child.map_or(Ok(()), |child| child.hand_over_at_depth(owner, depth + 1))?;
+            }
+        }
+        if !is_roots {
+            return Ok(());
+        }
+        std::os::unix::fs::chown(self.path(), Some(owner.0), Some(owner.1))
     }
 
     /// Gives this file the owner, mode and extended attributes of `source`.

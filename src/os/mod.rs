@@ -39,5 +39,6 @@ pub mod thread;
 pub mod tls;
 pub(crate) mod umask;
 pub(crate) mod unix_socket;
+pub(crate) mod user_namespace;
 pub(crate) mod writable_mounts;
 pub(crate) mod write_watch;

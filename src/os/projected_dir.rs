@@ -20,10 +20,13 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
 use nix::fcntl::OFlag;
+use nix::unistd::geteuid;
 use sha2::{Digest, Sha256};
 
 use super::atomic_file::sync_directory;
+use super::file_tree::Node;
 use super::random;
+use super::user_namespace::{Task, run_in_engine};
 use crate::util::relative_path;
 use crate::util::text::hex;
 
@@ -57,7 +60,8 @@ pub fn write_files(dir: &Path, files: &BTreeMap<String, Vec<u8>>) -> io::Result<
 
 /// Replaces the files in `dir`, which is created if necessary. `fill` writes the new files into an
 /// empty directory, `names` are the entries that it creates at the top level, and `version` is any
-/// value that changes when the files do. Files get mode 0644 and directories 0755.
+/// value that changes when the files do. Files get mode 0644 and directories 0755. If the agent is
+/// root, both get the owner of `dir`.
 ///
 /// Returns false, without calling `fill`, if `dir` already has this version and `is_intact` accepts
 /// the directory with its files. The files are durable when this function returns. If a change of
@@ -77,9 +81,11 @@ pub fn update(
     let staging = staging_path(dir)?;
     if is_new {
         create_directory(dir)?;
+        reclaim(dir)?;
         remove(&staging)?;
         fs::create_dir(&staging)?;
-        if let Err(error) = fill(&staging).and_then(|()| seal(&staging)) {
+        let filled = fill(&staging).and_then(|()| inherit_owner(dir, &staging));
+        if let Err(error) = filled.and_then(|()| seal(&staging)) {
             // Report the first error. The next update removes whatever is left.
             let _ = remove(&staging);
             return Err(error);
@@ -105,6 +111,23 @@ pub fn update(
     }
     remove_outdated(dir, &version, names)?;
     Ok(is_new)
+}
+
+fn inherit_owner(dir: &Path, staging: &Path) -> io::Result<()> {
+    let metadata = dir.metadata()?;
+    if metadata.uid() == 0 || !geteuid().is_root() {
+        return Ok(());
+    }
+    Node::open(&staging.canonicalize()?)?.hand_over((metadata.uid(), metadata.gid()))
+}
+
+/// Takes back `dir` if a container of a rootless engine has given it to another user, so that the
+/// agent can write to it and move it.
+pub fn reclaim(dir: &Path) -> io::Result<()> {
+    if geteuid().is_root() || dir.symlink_metadata()?.uid() == geteuid().as_raw() {
+        return Ok(());
+    }
+    run_in_engine(&Task::Chown(dir.to_owned(), (0, 0))).unwrap_or(Ok(()))
 }
 
 /// Returns true if `dir` has a version whose [`update`] was completed.
@@ -134,6 +157,15 @@ pub fn seal(path: &Path) -> io::Result<()> {
 /// Removes a file, a link or a directory tree, if it exists. Follows no link, even if a container
 /// changes the tree at the same time.
 pub fn remove(path: &Path) -> io::Result<()> {
+    match remove_directly(path) {
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+            run_in_engine(&Task::Remove(path.to_owned())).unwrap_or(Err(error))
+        }
+        result => result,
+    }
+}
+
+fn remove_directly(path: &Path) -> io::Result<()> {
     let Some(top) = open_or_unlink(path)? else { return Ok(()) };
     for _ in 0..MAX_REMOVAL_PASSES {
         if !remove_children(&top, &top, MAX_REMOVAL_DEPTH)? {

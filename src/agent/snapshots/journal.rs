@@ -17,6 +17,7 @@ use crate::domain::runtime::anonymous_volume::VolumeOwner;
 use crate::domain::runtime::data_source::DataSource;
 use crate::os::atomic_file;
 use crate::os::file_tree::{Node, Times};
+use crate::os::user_namespace::{Task, run_in_engine};
 
 /// The directory of the journal, in the data directory. It can also hold copies.
 const DIRECTORY: &str = "snapshots";
@@ -118,6 +119,11 @@ impl SnapshotJournal {
         Ok(data_dir.join(DIRECTORY))
     }
 
+    /// Returns the agent's data directory.
+    pub(super) fn data_dir(&self) -> &Path {
+        &self.data_dir
+    }
+
     /// Returns the journal's directory, which may not exist.
     pub(super) fn directory(&self) -> PathBuf {
         self.data_dir.join(DIRECTORY)
@@ -178,7 +184,13 @@ impl SnapshotJournal {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             store => {
                 let store = store?;
-                store.remove(entry.name.as_ref())?;
+                match store.remove(entry.name.as_ref()) {
+                    Err(error) if error.kind() == ErrorKind::PermissionDenied => {
+                        let task = Task::Remove(entry.store.join(&entry.name));
+                        run_in_engine(&task).unwrap_or(Err(error))?;
+                    }
+                    removed => removed?,
+                }
                 store.sync_file_system()?;
             }
         }

@@ -6,6 +6,7 @@
 pub(super) mod journal;
 pub(super) mod worker;
 
+mod job;
 mod reserve;
 mod restore;
 mod store_directory;

@@ -6,33 +6,29 @@
 use std::ffi::OsString;
 use std::{fs, io};
 
+use super::job::Job;
 use super::journal::{Entry, Root, SnapshotJournal, Stage};
 use super::reserve;
 use super::store_directory::open_store;
 use super::take::at;
-use crate::domain::protocol::SnapshotRequest;
 use crate::limits::RESTORE_RESERVE_FILES;
 use crate::os::file_tree::{Copier, Node};
 
 /// Restores every complete copy of the snapshot, or continues an interrupted restore. Nothing of
 /// the snapshot remains afterward, so a repeated call does nothing.
-pub fn run(journal: &SnapshotJournal, request: &SnapshotRequest) -> io::Result<()> {
-    for mut entry in journal.owned_by(&request.snapshot_owner())? {
+pub fn run(journal: &SnapshotJournal, job: &Job) -> io::Result<()> {
+    for mut entry in journal.owned_by(&job.snapshot_owner())? {
         reserve::release(&journal.directory(), RESTORE_RESERVE_FILES);
         reserve::release(&entry.store, RESTORE_RESERVE_FILES);
         if entry.stage == Stage::Complete || entry.stage.is_restoring() {
-            restore(journal, request, &mut entry).map_err(|error| at(&entry.target, &error))?;
+            restore(journal, job, &mut entry).map_err(|error| at(&entry.target, &error))?;
         }
         journal.delete(entry)?;
     }
     Ok(())
 }
 
-fn restore(
-    journal: &SnapshotJournal,
-    request: &SnapshotRequest,
-    entry: &mut Entry,
-) -> io::Result<()> {
+fn restore(journal: &SnapshotJournal, job: &Job, entry: &mut Entry) -> io::Result<()> {
     // After a reboot, the disk may be mounted only on access, which opening a handle is not.
     let _ = fs::metadata(entry.root.path.join("."));
     let store = open_store(&entry.store)?;
@@ -42,7 +38,7 @@ fn restore(
         journal.record(entry, Stage::SettingAside)?;
     }
     if entry.stage == Stage::SettingAside {
-        let name = record_failed_data(journal, request, entry)?;
+        let name = record_failed_data(journal, job, entry)?;
         let failed = store.create_directory(name.as_ref())?;
         if !entry.root.is_file {
             failed.copy_attributes_from(&live)?;
@@ -89,10 +85,10 @@ fn live_names(root: &Root, live: &Node) -> io::Result<Vec<OsString>> {
 /// Records the copy that gets the failed version's data, and returns its name.
 fn record_failed_data(
     journal: &SnapshotJournal,
-    request: &SnapshotRequest,
+    job: &Job,
     snapshot: &Entry,
 ) -> io::Result<String> {
-    let name = request.failed_data_owner().volume_name(&snapshot.target);
+    let name = job.failed_data_owner().volume_name(&snapshot.target);
     let is_retry = journal.readable().iter().any(|other| {
         let is_same_mount = (&other.update, &other.target) == (&snapshot.update, &snapshot.target);
         other.stage == Stage::Failed && is_same_mount && other.name != name

@@ -6,10 +6,12 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use serde::{Deserialize, Serialize};
+
+use super::job::Job;
 use super::journal::{Entry, Root, SnapshotJournal, Stage};
 use super::store_directory::open_store;
 use super::{STORE_NAME, reserve};
-use crate::domain::protocol::SnapshotRequest;
 use crate::domain::runtime::data_source::DataSource;
 use crate::limits::SNAPSHOT_RESERVE_BYTES;
 use crate::os::disk;
@@ -17,6 +19,7 @@ use crate::os::file_tree::{Copier, Node, Usage};
 use crate::util::human;
 
 /// A path of `update.snapshot`, and the data that is mounted there.
+#[derive(Serialize, Deserialize)]
 pub struct MountedData {
     pub target: String,
     pub source: DataSource,
@@ -27,14 +30,14 @@ pub struct MountedData {
 /// Returns an entry for each copy that the snapshot still lacks.
 pub fn plan(
     journal: &SnapshotJournal,
-    request: &SnapshotRequest,
+    job: &Job,
     mounts: Vec<MountedData>,
 ) -> io::Result<Vec<Entry>> {
-    let (owner, own_store) = (request.snapshot_owner(), journal.create_directory()?);
+    let (owner, own_store) = (job.snapshot_owner(), journal.create_directory()?);
     let mut entries = Vec::new();
     for MountedData { target, source, path } in mounts {
         let (root, store) = locate(path, &own_store).map_err(|error| at(&target, &error))?;
-        let (snapshot, update) = (request.id.to_string(), request.update.clone());
+        let (snapshot, update) = (job.id.to_string(), job.update.clone());
         let (name, stage) = (owner.volume_name(&target), Stage::Copying);
         entries.push(Entry { name, snapshot, update, stage, target, source, root, store });
     }
@@ -89,21 +92,21 @@ fn locate(path: PathBuf, own_store: &Path) -> io::Result<(Root, PathBuf)> {
 /// Returns the copies that the new snapshot replaces: the older of two verified snapshots, an
 /// interrupted copy, and the data of this update's last retry. Retries therefore need no more
 /// space.
-pub fn replaced(journal: &SnapshotJournal, request: &SnapshotRequest) -> Vec<Entry> {
-    let verified = request.replaces.as_ref().map(|id| id.as_str());
+pub fn replaced(journal: &SnapshotJournal, job: &Job) -> Vec<Entry> {
+    let verified = job.replaces.as_ref().map(|id| id.as_str());
     let is_replaced = |entry: &Entry| match entry.stage {
         Stage::Complete | Stage::Deleting => Some(entry.snapshot.as_str()) == verified,
-        Stage::FailedAgain => entry.update == request.update,
-        Stage::Copying => entry.update.starts_with(&format!("{}/", request.uid)),
+        Stage::FailedAgain => entry.update == job.update,
+        Stage::Copying => entry.update.starts_with(&format!("{}/", job.uid)),
         _ => false,
     };
     journal.readable().into_iter().filter(is_replaced).collect()
 }
 
 /// Deletes the [`replaced`] copies.
-pub fn delete_replaced(journal: &SnapshotJournal, request: &SnapshotRequest) -> io::Result<()> {
-    for entry in replaced(journal, request) {
-        let is_claimed = entry.snapshot == request.id.as_str();
+pub fn delete_replaced(journal: &SnapshotJournal, job: &Job) -> io::Result<()> {
+    for entry in replaced(journal, job) {
+        let is_claimed = entry.snapshot == job.id.as_str();
         let _claim = (!is_claimed).then(|| journal.claim(&entry.snapshot)).transpose()?;
         journal.delete(entry)?;
     }

@@ -4,13 +4,12 @@ use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
+use super::job::Job;
 use super::journal::{SnapshotJournal, Stage};
 use super::take::MountedData;
 use super::worker::{check_not_restoring, execute, remove};
 use crate::domain::ids::{SnapshotId, Uid, WorkloadKey};
-use crate::domain::protocol::SnapshotRequest;
 use crate::domain::protocol::SnapshotStep::{self, Check, Discard, Restore, Take};
 use crate::domain::runtime::data_source::DataSource;
 use crate::domain::spec::{Mount, MountSource, Spec, WorkloadManifest};
@@ -53,13 +52,12 @@ impl Device {
     }
 
     fn run(&self, step: SnapshotStep, id: &str, replaces: Option<&str>) -> io::Result<()> {
-        let request = SnapshotRequest {
+        let job = Job {
             step,
             id: SnapshotId::new(id),
             uid: Uid::new("uid"),
-            generation: 2,
             update: "uid/2".to_owned(),
-            manifest: Arc::new(manifest(&self.top)),
+            key: WorkloadKey::parse("shop/db").unwrap(),
             replaces: replaces.map(SnapshotId::new),
         };
         let mounts = self.mounts.iter().map(|name| MountedData {
@@ -67,7 +65,7 @@ impl Device {
             source: DataSource::Host(self.top.join(name).display().to_string()),
             path: self.top.join(name),
         });
-        execute(&self.journal, &request, mounts.collect(), &|| id != "canceled")
+        execute(&self.journal, &job, mounts.collect(), &|| id != "canceled")
     }
 
     /// Takes the snapshot `id`, and writes `id` to the files.

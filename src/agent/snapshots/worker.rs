@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::job::Job;
 use super::journal::{Entry, SnapshotJournal};
 use super::restore;
 use super::take::{self, MountedData};
@@ -21,6 +22,7 @@ use crate::domain::runtime::{EngineError, EngineResult, StoredVolume, UserName};
 use crate::domain::spec::{MountSource, WorkloadManifest};
 use crate::os::links::ResolvedPath;
 use crate::os::log_context;
+use crate::os::user_namespace::{Task, UserNamespace};
 
 /// Starts a thread for one step, which reports the result to the reconciler. Does not block.
 pub fn start(context: &AgentContext, id: OperationId, request: Box<SnapshotRequest>) {
@@ -57,36 +59,69 @@ pub fn run(context: &AgentContext, request: &SnapshotRequest) -> EngineResult<()
     };
     let mut checked = mounts.iter().filter(|_| request.step == SnapshotStep::Check);
     let result = checked.try_for_each(|data| check_no_other_writer(context, &request.uid, data));
-    let result = result.and_then(|()| execute(&context.snapshots, request, mounts, &is_wanted));
+    let (journal, job) = (&context.snapshots, Job::from(request));
+    let ids = context.engine.get().map(|engine| engine.id_mapping()).unwrap_or_default();
+    let result = result.and_then(|()| match ids.helper_namespace() {
+        Some(namespace) => delegate(namespace, journal, &job, &mounts, &is_wanted),
+        None => execute(journal, &job, mounts, &is_wanted).map_err(explain_full_disk),
+    });
     result.map_err(|error| {
-        let text = match error.kind() {
-            io::ErrorKind::StorageFull => format!("the disk is full: {error}"),
-            _ => error.to_string(),
-        };
-        EngineError::new(Transient, call_name(request.step), "", text)
+        EngineError::new(Transient, call_name(request.step), "", error.to_string())
     })
+}
+
+fn explain_full_disk(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::StorageFull => io::Error::other(format!("the disk is full: {error}")),
+        _ => error,
+    }
+}
+
+/// Runs one step in a rootless engine's namespace, where the files of all container users can be
+/// read and recreated.
+fn delegate(
+    namespace: &UserNamespace,
+    journal: &SnapshotJournal,
+    job: &Job,
+    mounts: &[MountedData],
+    is_wanted: &dyn Fn() -> bool,
+) -> io::Result<()> {
+    // The helper's own claims are not visible to the agent's other threads.
+    let mut snapshots = BTreeSet::from([job.id.to_string()]);
+    if job.step == SnapshotStep::Take {
+        snapshots.extend(take::replaced(journal, job).into_iter().map(|entry| entry.snapshot));
+    }
+    let _claims = snapshots.iter().map(|id| journal.claim(id)).collect::<io::Result<Vec<_>>>()?;
+    let step = serde_json::to_value((journal.data_dir(), job, mounts))?;
+    namespace.run(&Task::Snapshot(step), is_wanted)
+}
+
+/// Runs a step that the agent has delegated to this helper process.
+pub fn execute_in_helper(step: serde_json::Value, is_wanted: &dyn Fn() -> bool) -> io::Result<()> {
+    let (data_dir, job, mounts): (PathBuf, Job, Vec<MountedData>) = serde_json::from_value(step)?;
+    execute(&SnapshotJournal::new(&data_dir), &job, mounts, is_wanted).map_err(explain_full_disk)
 }
 
 pub(super) fn execute(
     journal: &SnapshotJournal,
-    request: &SnapshotRequest,
+    job: &Job,
     mounts: Vec<MountedData>,
     is_wanted: &dyn Fn() -> bool,
 ) -> io::Result<()> {
-    let _claim = journal.claim(request.id.as_str())?;
-    match request.step {
+    let _claim = journal.claim(job.id.as_str())?;
+    match job.step {
         SnapshotStep::Check => {
-            let entries = take::plan(journal, request, mounts)?;
-            take::check_space(&entries, &take::replaced(journal, request))
+            let entries = take::plan(journal, job, mounts)?;
+            take::check_space(&entries, &take::replaced(journal, job))
         }
         SnapshotStep::Take => {
-            let entries = take::plan(journal, request, mounts)?;
-            take::delete_replaced(journal, request)?;
+            let entries = take::plan(journal, job, mounts)?;
+            take::delete_replaced(journal, job)?;
             take::copy(journal, entries, is_wanted)
         }
-        SnapshotStep::Restore => restore::run(journal, request),
+        SnapshotStep::Restore => restore::run(journal, job),
         SnapshotStep::Discard => {
-            let entries = journal.owned_by(&request.snapshot_owner())?;
+            let entries = journal.owned_by(&job.snapshot_owner())?;
             entries.into_iter().try_for_each(|entry| journal.delete(entry))
         }
     }

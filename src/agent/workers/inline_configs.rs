@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder};
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, chown};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -20,6 +20,7 @@ use crate::domain::ids::Token;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::{ConfigContent, InlineConfig, Mount, MountSource, WorkloadManifest};
 use crate::os::atomic_file;
+use crate::os::user_namespace::IdMapping;
 use crate::util::text::hex;
 
 /// The directory with the inline config files of all workloads.
@@ -43,11 +44,12 @@ impl InlineConfigs {
         Mount { read_only: true, ..Mount::new(source, &config.target) }
     }
 
-    /// Writes each config file that does not exist yet, and syncs it to disk.
+    /// Writes each config file that does not exist yet, and syncs it to disk. `ids` maps the
+    /// files' owners.
     ///
     /// # Errors
     /// `HostPath` or `SecretMissing`, so that the workload waits until the file can be written.
-    pub fn write(&self, configs: &[InlineConfig]) -> EngineResult<()> {
+    pub fn write(&self, configs: &[InlineConfig], ids: &IdMapping) -> EngineResult<()> {
         configs.iter().try_for_each(|config| {
             let value;
             let content = match &config.content {
@@ -57,7 +59,7 @@ impl InlineConfigs {
                     value.reveal()
                 }
             };
-            self.write_one(config, content).map_err(|error| {
+            self.write_one(config, content, ids).map_err(|error| {
                 let dir = self.dir.display();
                 let text = format!("failed to write the config file to {dir}: {error}");
                 EngineError::new(EngineErrorKind::HostPath, "mount", &config.target, text)
@@ -65,7 +67,7 @@ impl InlineConfigs {
         })
     }
 
-    fn write_one(&self, config: &InlineConfig, content: &[u8]) -> io::Result<()> {
+    fn write_one(&self, config: &InlineConfig, content: &[u8], ids: &IdMapping) -> io::Result<()> {
         let _lock = self.lock.lock();
         let path = self.path(config);
         if !path.is_file() {
@@ -76,14 +78,8 @@ impl InlineConfigs {
             atomic_file::replace(&path, config.mode, &mut |out| out.write_all(content))?;
         }
         // Check the owner every time, because the agent may have crashed between the write and the
-        // chown. The default UID or GID, 0, causes no chown, because the agent may not be root.
-        let metadata = fs::metadata(&path)?;
-        let changed =
-            |wanted: u32, actual: u32| (wanted != 0 && wanted != actual).then_some(wanted);
-        match (changed(config.uid, metadata.uid()), changed(config.gid, metadata.gid())) {
-            (None, None) => Ok(()),
-            (uid, gid) => chown(&path, uid, gid),
-        }
+        // chown.
+        ids.chown(&path, (config.uid, config.gid))
     }
 
     /// Deletes the config files that no manifest uses. `in_use` returns the manifests in use, or

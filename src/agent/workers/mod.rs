@@ -4,6 +4,7 @@
 pub(crate) mod catalog;
 pub(crate) mod devices;
 mod failure_output;
+mod file_owners;
 mod image_swap;
 pub(crate) mod inline_configs;
 pub(crate) mod operation;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::{
-    catalog, devices, failure_output, image_swap, path_watch, preflight, restart_policy,
-    undo_update, volume_cleanup,
+    catalog, devices, failure_output, file_owners, image_swap, path_watch, preflight,
+    restart_policy, undo_update, volume_cleanup,
 };
 use crate::agent::AgentContext;
 use crate::agent::attach::Client;
@@ -221,11 +221,22 @@ fn check_preconditions(
         return Err(EngineError::new(kind, "create container", support.field, text));
     }
     let mounts = context.writable_mounts_with(spec);
-    preflight::check(spec, &mounts)?;
+    check_paths(context, spec, &mounts)?;
     preflight::check_external_volumes(engine, spec)?;
-    context.inline_configs.write(&spec.configs)?;
+    write_configs(context, spec)?;
     ports::check(ports).map_err(|error| engine.explain_port_conflict(ports, error))?;
     FileValues::read(spec, &mounts, &context.secret_store)
+}
+
+fn check_paths(context: &AgentContext, spec: &Spec, mounts: &WritableMounts) -> EngineResult<()> {
+    preflight::check(spec, mounts, &|| file_owners::id_mapping(context, spec).container_root())
+}
+
+fn write_configs(context: &AgentContext, spec: &Spec) -> EngineResult<()> {
+    if spec.configs.is_empty() {
+        return Ok(());
+    }
+    context.inline_configs.write(&spec.configs, &file_owners::id_mapping(context, spec))
 }
 
 /// Checks the preconditions of a new container, adds the mounts and environment variables that the
@@ -236,6 +247,7 @@ fn create(context: &AgentContext, request: &CreateRequest) -> EngineResult<Opera
     devices::add_linked_devices(&mut new);
     new.attach = waiting_client(context, &new.manifest)?.map(|client| client.attach);
     check_preconditions(context, &new.manifest.spec, &new.ports_to_check)?.add_to(&mut new);
+    file_owners::hand_over_mounts(context, &new.manifest.spec)?;
     if !new.manifest.spec.configs.is_empty() {
         let Spec { mounts, configs, .. } = &mut Arc::make_mut(&mut new.manifest).spec;
         mounts.extend(configs.iter().map(|config| context.inline_configs.bind_mount(config)));
@@ -281,7 +293,7 @@ fn check_host_paths(
     mounts: &WritableMounts,
 ) -> EngineResult<()> {
     if manifest.spec.catalog.is_empty() {
-        return preflight::check(&manifest.spec, mounts);
+        return check_paths(context, &manifest.spec, mounts);
     }
     let mut spec = manifest.spec.clone();
     let mut workloads = context.status_cache.workloads().into_iter();
@@ -291,7 +303,7 @@ fn check_host_paths(
     {
         spec.mounts.extend(catalog::bind_mounts(&context.catalog, &owner.uid, &spec.catalog));
     }
-    preflight::check(&spec, mounts)
+    check_paths(context, &spec, mounts)
 }
 
 fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<OperationResult> {
@@ -309,7 +321,7 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
             let mounts = context.writable_mounts_with(&manifest.spec);
             check_host_paths(context, manifest, &mounts)?;
             preflight::check_external_volumes(engine, &manifest.spec)?;
-            context.inline_configs.write(&manifest.spec.configs)?;
+            write_configs(context, &manifest.spec)?;
             FileValues::read(&manifest.spec, &mounts, &context.secret_store)
                 .map(|_| OperationResult::HostPathsOk)
         }
@@ -339,8 +351,12 @@ fn execute(context: &AgentContext, op: &OperationKind) -> EngineResult<Operation
         OperationKind::Start(id, manifest, update) => {
             if let Some(manifest) = manifest {
                 snapshots::worker::check_not_restoring(&context.snapshots, manifest)?;
-                preflight::check(&manifest.spec, &context.writable_mounts_with(&manifest.spec))?;
-                context.inline_configs.write(&manifest.spec.configs)?;
+                check_paths(
+                    context,
+                    &manifest.spec,
+                    &context.writable_mounts_with(&manifest.spec),
+                )?;
+                write_configs(context, &manifest.spec)?;
                 context.volume_names.record(&manifest.spec);
             }
             let is_customized = manifest.as_ref().is_some_and(|it| it.spec.network.is_customized());

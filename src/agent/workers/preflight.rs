@@ -3,25 +3,33 @@
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, FileTypeExt, MetadataExt, chown};
+use std::path::Path;
 
 use super::devices::Contents;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::{Mount, MountSource, Spec, VolumeNaming};
 use crate::engine::Engine;
 use crate::engine::host::paths::not_responding;
+use crate::os::file_tree::Node;
 use crate::os::links::ResolvedPath;
 use crate::os::path_guard;
+use crate::os::user_namespace::Owner;
 use crate::os::writable_mounts::WritableMounts;
 
 /// Checks the mount sources and devices of `spec`. Engines would create a missing source as an
-/// empty directory, which would hide a missing disk.
+/// empty directory, which would hide a missing disk. `owner` returns the owner for new directories,
+/// unless that is the agent's user.
 ///
 /// # Errors
 /// A `HostPath` error naming the first path that is missing, that a container has redirected with a
 /// link, or that must be on a mounted file system but is on the root file system. See also
 /// [`not_responding`].
-pub fn check(spec: &Spec, writable: &WritableMounts) -> EngineResult<()> {
+pub fn check(
+    spec: &Spec,
+    writable: &WritableMounts,
+    owner: &dyn Fn() -> Option<Owner>,
+) -> EngineResult<()> {
     mounted_paths(spec).try_for_each(|path| check_links("mount", path, writable))?;
     for device in &spec.security_context.devices {
         check_links("device", &device.path, writable)?;
@@ -39,7 +47,7 @@ pub fn check(spec: &Spec, writable: &WritableMounts) -> EngineResult<()> {
         }
     }
     spec.security_context.devices.iter().try_for_each(|device| check_device(&device.path))?;
-    to_create.into_iter().try_for_each(|path| create_if_missing(path))
+    to_create.into_iter().try_for_each(|path| create_if_missing(path, owner))
 }
 
 fn check_links(call: &'static str, path: &str, writable: &WritableMounts) -> EngineResult<()> {
@@ -89,12 +97,15 @@ pub fn check_external_volumes(engine: &Engine, spec: &Spec) -> EngineResult<()> 
 }
 
 /// Creates a mount source as a directory, unless a file or directory exists at `path`.
-fn create_if_missing(path: &str) -> EngineResult<()> {
+fn create_if_missing(path: &str, owner: &dyn Fn() -> Option<Owner>) -> EngineResult<()> {
     if metadata("mount", path)?.is_ok() {
         return Ok(());
     }
-    let created =
-        path_guard::run(path, |path| DirBuilder::new().recursive(true).mode(0o755).create(path));
+    let owner = owner();
+    let created = path_guard::run(path, move |path| match owner {
+        Some(owner) => create_owned(path, owner).map(drop),
+        None => DirBuilder::new().recursive(true).mode(0o755).create(path),
+    });
     let Err(error) = created else { return Ok(()) };
     // If the agent may not write there, let the engine create the directory. The agent's systemd
     // unit makes `/usr` and `/etc` read-only.
@@ -104,6 +115,29 @@ fn create_if_missing(path: &str) -> EngineResult<()> {
     Err(not_responding("mount", path, &error).unwrap_or_else(|| {
         host_path_error("mount", path, format!("failed to create the mount source: {error}"))
     }))
+}
+
+/// Opens the directory `path`, after creating it and its missing parents for `owner`. Works through
+/// handles, because a container may replace a new directory with a link.
+fn create_owned(path: &Path, owner: Owner) -> io::Result<Node> {
+    let (parent, name) = match (path.canonicalize(), path.parent().zip(path.file_name())) {
+        (Err(error), Some(parts)) if error.kind() == ErrorKind::NotFound => parts,
+        (real, _) => return Node::open(&real?),
+    };
+    let parent = create_owned(parent, owner)?;
+    let created = DirBuilder::new().mode(0o755).create(parent.path().join(name));
+    let directory = parent.child(name);
+    match created {
+        // Another worker may have created the directory in the meantime.
+        Err(error) if error.kind() == ErrorKind::AlreadyExists => directory,
+        created => {
+            let directory = created.and(directory)?;
+            if !directory.metadata.is_dir() {
+                return Err(ErrorKind::NotADirectory.into());
+            }
+            chown(directory.path(), Some(owner.0), Some(owner.1)).map(|()| directory)
+        }
+    }
 }
 
 fn check_mount(path: &str, must_be_mounted: bool) -> EngineResult<()> {
@@ -157,10 +191,13 @@ mod tests {
         };
         let mounts = vec![mount("a/b", true), mount("file", true), mount("file", false)];
         let spec = Spec { mounts, ..Spec::new("image") };
-        assert_eq!(check(&spec, &Default::default()).unwrap_err().kind, EngineErrorKind::HostPath);
+        assert_eq!(
+            check(&spec, &Default::default(), &|| None).unwrap_err().kind,
+            EngineErrorKind::HostPath
+        );
         assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0);
         fs::File::create(root.path().join("file")).unwrap();
-        check(&spec, &Default::default()).unwrap();
+        check(&spec, &Default::default(), &|| None).unwrap();
         assert!(root.path().join("a/b").is_dir() && root.path().join("file").is_file());
     }
 

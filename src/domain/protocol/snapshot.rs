@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::domain::ids::{SnapshotId, Uid};
-use crate::domain::runtime::anonymous_volume::VolumeOwner;
 use crate::domain::spec::WorkloadManifest;
 
 /// One step of `update.snapshot`. Each can be repeated after a crash.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum SnapshotStep {
     /// Check that the snapshot can be taken. The old container may still be running.
     Check,
@@ -37,16 +38,4 @@ pub struct SnapshotRequest {
     pub manifest: Arc<WorkloadManifest>,
     /// The snapshot of the verified update before the last one, which is no longer kept.
     pub replaces: Option<SnapshotId>,
-}
-
-impl SnapshotRequest {
-    /// Returns the owner that names the snapshot's copies.
-    pub fn snapshot_owner(&self) -> VolumeOwner {
-        VolumeOwner::of_snapshot(&self.manifest.key, &self.id)
-    }
-
-    /// Returns the owner that names the data which a restore of the snapshot sets aside.
-    pub fn failed_data_owner(&self) -> VolumeOwner {
-        VolumeOwner::of_failed_data(&self.manifest.key, &self.id)
-    }
 }

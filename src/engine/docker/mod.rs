@@ -10,6 +10,7 @@ mod events;
 mod exec;
 mod features;
 mod health;
+mod id_mapping;
 mod image_store;
 mod inventory;
 mod json_file;
@@ -70,6 +71,7 @@ use crate::domain::runtime::{
 };
 use crate::domain::time::BootInstant;
 use crate::limits::ENGINE_STATE_LAG_POLL_INTERVAL_MS;
+use crate::os::user_namespace::IdMapping;
 use crate::os::{clock, process};
 
 /// Longest time to wait for Podman to clean up after a container has exited.
@@ -90,6 +92,8 @@ pub struct Docker {
     pub(super) data_root: Mutex<PathBuf>,
     /// The directory that held the engine's images at that time, or an empty path.
     pub(super) image_directory: Mutex<PathBuf>,
+    /// `None` until the engine has reported it.
+    id_mapping: Mutex<Option<IdMapping>>,
 }
 
 impl Docker {
@@ -105,6 +109,7 @@ impl Docker {
             cancel_set: CancelSet::default(),
             data_root: Mutex::default(),
             image_directory: Mutex::default(),
+            id_mapping: Mutex::default(),
         }
     }
 
@@ -144,6 +149,7 @@ impl Docker {
                     *self.data_root.lock() = PathBuf::from(&info.docker_root_dir);
                     let image_directory = self.find_image_directory(info);
                     *self.image_directory.lock() = image_directory;
+                    self.update_id_mapping(info);
                 }
                 Ok(info.and_then(|info| match self.transport.flavor {
                     Flavor::Docker => info.identity(),

@@ -309,6 +309,9 @@ pub(super) struct Info {
     driver_status: Vec<(String, String)>,
     #[serde(deserialize_with = "lenient")]
     pub containerd: ContainerdInfo,
+    /// Features such as `name=rootless`.
+    #[serde(deserialize_with = "lenient")]
+    pub security_options: Vec<String>,
 }
 
 /// The containerd that Docker uses.
