@@ -421,6 +421,21 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "test.sh system"]
+    fn hand_over_changes_no_file_outside_the_tree() {
+        let (_guard, path, top) = temporary();
+        fs::create_dir_all(path.join("tree/dir")).unwrap();
+        for name in ["shared", "outside", "tree/dir/file"] {
+            File::create(path.join(name)).unwrap();
+        }
+        fs::hard_link(path.join("shared"), path.join("tree/hard")).unwrap();
+        symlink(path.join("outside"), path.join("tree/link")).unwrap();
+        top.child("tree".as_ref()).unwrap().hand_over((12, 34)).unwrap();
+        let uid = |name: &str| path.join(name).metadata().unwrap().uid();
+        assert_eq!(["tree", "tree/dir/file", "shared", "outside"].map(uid), [12, 12, 0, 0]);
+    }
+
+    #[test]
     fn links_are_never_followed() {
         let (_guard, path, top) = temporary();
         fs::create_dir_all(path.join("outside/secret")).unwrap();

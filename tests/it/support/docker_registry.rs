@@ -1,7 +1,7 @@
 //! Runs the real `docker-registry` (CNCF Distribution), and pushes images and artifacts to it.
 
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use serde_json::json;
@@ -39,6 +39,11 @@ impl DockerRegistry {
         let registry = Self { host, process, directory };
         until("docker-registry to listen", || TcpStream::connect(&registry.host).ok());
         registry
+    }
+
+    /// Returns the directory with the registry's data and its `config.yml`.
+    pub fn directory(&self) -> &Path {
+        self.directory.path()
     }
 
     /// Pushes an artifact with `layers` as `repo:tag`.

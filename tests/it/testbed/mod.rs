@@ -3,6 +3,7 @@
 
 mod conformance;
 mod engine_versions;
+mod file_owners;
 mod guest;
 mod limits;
 mod power_cuts;
