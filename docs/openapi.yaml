@@ -1040,10 +1040,39 @@ paths:
         "431": {$ref: "#/components/responses/431"}
         "503": {$ref: "#/components/responses/503"}
         "504": {$ref: "#/components/responses/504"}
+  /v1/images:layers:
+    get:
+      description: Reports the device's platform, and the layers that an upload of an image may leave out.
+      parameters:
+        - name: image
+          in: query
+          required: true
+          example: shop-web
+          description: The name of the image to upload.
+          schema: {type: string, minLength: 1}
+      responses:
+        "200":
+          description: The platform and the layers.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ImageLayers"}}}
+        "400": {$ref: "#/components/responses/400"}
+        "401": {$ref: "#/components/responses/401"}
+        "403": {$ref: "#/components/responses/403"}
+        "431": {$ref: "#/components/responses/431"}
+        "503": {$ref: "#/components/responses/503"}
+        "504": {$ref: "#/components/responses/504"}
   /v1/images:load:
     post:
       description: Loads an image archive in the format of `docker save`. The size is not limited.
       parameters:
+        - name: image
+          in: query
+          example: shop-web
+          description: >-
+            Loads one image under this tag, from a tar archive with its configuration as
+            `config.json`, followed by its layers, each named after the hexadecimal digits of its
+            diff ID. The archive and the layers may be compressed with gzip or zstd. Layers that
+            `/v1/images:layers` reports may be left out; the status is 409 if they are needed after all.
+          schema: {type: string}
         - name: trust
           in: query
           example: false

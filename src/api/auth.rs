@@ -207,7 +207,7 @@ impl AccessControl {
             self.check_host(head)?;
         }
         if let Some(Route::Streaming(StreamingRoute::Inventory(route))) = route
-            && *route == (InventoryRoute::LoadImages { trust: true })
+            && matches!(route, InventoryRoute::LoadImages { trust: true, .. })
             && listener != Listener::Unix
         {
             let text = "only a client of the local socket may trust an image; run the command on \

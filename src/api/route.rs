@@ -21,7 +21,7 @@ use super::http::query::Query;
 use crate::domain::ids::TaskId;
 use crate::domain::protocol::{ImageChoice, Request, WorkloadAction};
 use crate::domain::record::{OneOffRun, Seq};
-use crate::domain::spec::ItemKind;
+use crate::domain::spec::{ItemKind, image_ref};
 use crate::domain::time::Millis;
 use crate::limits;
 use crate::util::signal;
@@ -162,8 +162,12 @@ pub enum InventoryRoute {
     },
     /// Load the images from the archive in the request body.
     LoadImages {
+        /// The tag of the only image, if the archive may leave out layers.
+        name: Option<String>,
         trust: bool,
     },
+    /// List the layers that an upload of this image may leave out.
+    ListLayers(String),
     /// Lists bargee's volumes, or only the engine's volume with this name, which may be any volume.
     ListVolumes(Option<String>),
     /// Remove a volume, given as `application/name` or by its name in the engine.
@@ -301,7 +305,8 @@ fn local_route(
         ["v1", "images:prune"] => {
             ("POST", inventory(PruneImages { dry_run: query.flag("dryRun")? }))
         }
-        ["v1", "images:load"] => ("POST", inventory(LoadImages { trust: query.flag("trust")? })),
+        ["v1", "images:load"] => ("POST", inventory(load_images(query)?)),
+        ["v1", "images:layers"] => ("GET", inventory(ListLayers(image(query)?))),
         ["v1", "volumes"] => ("GET", inventory(ListVolumes(query::engine_name(query)?))),
         ["v1", "volumes", name] => ("DELETE", inventory(RemoveVolume(name.into()))),
         ["v1", "registries"] => ("GET", Unary(ListRegistries)),
@@ -377,6 +382,14 @@ fn seq(text: &str) -> ApiResult<Seq> {
 
 fn image(query: &mut Query) -> ApiResult<String> {
     query.text("image").ok_or_else(|| ApiError::invalid("image=NAME is missing"))
+}
+
+fn load_images(query: &mut Query) -> ApiResult<InventoryRoute> {
+    let name = query.parse("image", "an image name without a digest", |name| {
+        (image_ref::validation_error(name).is_none() && !name.contains('@'))
+            .then(|| name.to_owned())
+    })?;
+    Ok(LoadImages { name, trust: query.flag("trust")? })
 }
 
 fn remove_workload(name: &str, query: &mut Query) -> ApiResult<Route> {

@@ -11,6 +11,7 @@ use serde::Deserialize;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 
+use super::archive::{self, Kind};
 use super::{Engine, dispatch, pull_errors};
 use crate::domain::runtime::EngineErrorKind::{self, InvalidSpec, Transient};
 use crate::domain::runtime::{EngineError, EngineResult, PullErrorReason};
@@ -246,6 +247,19 @@ impl LayerExport<'_> {
         }
         Ok(())
     }
+}
+
+/// Calls `visit` with the name and content of each regular file in an untrusted tar archive. The
+/// archive and each file may be compressed with gzip or zstd.
+pub fn for_each_archived_file(
+    source: &mut dyn Read,
+    mut visit: impl FnMut(&str, &mut dyn Read) -> io::Result<()>,
+) -> io::Result<()> {
+    let visit = |name: String, kind: Kind, content: &mut dyn Read| match kind {
+        Kind::File(_) => visit(&name, &mut decompress(content)?),
+        Kind::Link(_) | Kind::Other => Ok(()),
+    };
+    archive::for_each_entry(&mut decompress(source)?, |error| error, visit)
 }
 
 /// Decompresses a layer. Its media type is not reliable, so this looks at the first bytes.

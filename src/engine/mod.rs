@@ -31,7 +31,7 @@ use crate::os::http::stdcopy;
 use crate::os::user_namespace::IdMapping;
 use crate::os::{conntrack, sync, unix_socket};
 pub use docker::NetworkLease;
-pub use layers::{ImageLoad, LayerData};
+pub use layers::{ImageLoad, LayerData, for_each_archived_file};
 pub use logs::entries::LogEntries;
 pub use timeouts::Timeouts;
 use trust::{Trust, TrustFile};

@@ -9,3 +9,4 @@ pub(crate) mod poll;
 mod pull;
 pub(crate) mod staging;
 pub(crate) mod trust;
+pub(crate) mod upload;

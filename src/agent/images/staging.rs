@@ -75,6 +75,14 @@ impl Downloads {
         self.directory(image).join(BLOBS).is_dir()
     }
 
+    /// Returns the diff IDs of the layers of the repository of `image` that are ready to be loaded.
+    pub fn staged_layers(&self, image: &str) -> Vec<Digest> {
+        let files = entries(&self.directory(image).join(LAYERS));
+        let diff_id =
+            |file: &PathBuf| Digest::parse(&format!("sha256:{}", file.file_name()?.display()));
+        files.iter().filter_map(diff_id).collect()
+    }
+
     /// Makes [`Self::is_unfinished`] return true, also after a restart, because the engine's
     /// download of `image` was interrupted.
     pub fn mark_unfinished(&self, image: &str) {

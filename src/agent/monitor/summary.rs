@@ -67,7 +67,10 @@ pub fn trigger(event: &Event) -> &'static str {
     match event {
         Event::Deadline | Event::ClockSet => "timer",
         Event::Stopping | Event::Drain(_) => "shutdown",
-        Event::Request(..) | Event::ImageLoaded(_) | Event::TagLoaded(_) => "request",
+        Event::Request(..)
+        | Event::ImageLoaded(_)
+        | Event::ImageReplaced(_)
+        | Event::TagLoaded(_) => "request",
         Event::ImageRemoved(_) | Event::ImageDiskUsage(_) | Event::ImageGcStepDone(_) => "images",
         Event::Committed(..) => "commit",
         Event::StreamUp(_) | Event::StreamDown(_) | Event::StreamLost => "engine-connection",

@@ -7,16 +7,18 @@ use std::path::Path;
 
 use super::backend::AgentBackend;
 use crate::agent::images::journaled_pull::Puller;
-use crate::agent::images::{origins, trust};
+use crate::agent::images::{origins, trust, upload};
 use crate::agent::inventory::{
     check_not_quiesced, list_resource_users, list_users, lock_for_removal, prune_images, remove,
 };
 use crate::agent::snapshots;
 use crate::api::backend::{BackendError, BackendResult, Inventory, PruneResult, WithUsers};
+use crate::api::wire::ImageLayers;
 use crate::domain::ids::{ImageId, WorkloadKey};
 use crate::domain::protocol::{Event, Rejection};
 use crate::domain::runtime::inventory::{users_of_image, users_of_volume, volume_name};
 use crate::domain::runtime::{EngineResult, StoredImage, StoredVolume, UserName};
+use crate::domain::spec::image_ref;
 use crate::limits;
 use crate::os::disk;
 use crate::store::Requester;
@@ -78,10 +80,26 @@ impl Inventory for AgentBackend {
         trust::refused_workloads(&self.context)
     }
 
-    fn load_images(&self, archive: &mut dyn Read, trust: bool) -> BackendResult<Vec<StoredImage>> {
+    fn image_layers(&self, image: &str) -> BackendResult<ImageLayers> {
+        upload::layers(&self.context, self.context.engine.get()?, image)
+    }
+
+    fn load_images(
+        &self,
+        archive: &mut dyn Read,
+        name: Option<&str>,
+        trust: bool,
+    ) -> BackendResult<Vec<StoredImage>> {
         check_not_quiesced(&self.context, "loaded")?;
         let engine = self.context.engine.get()?;
-        let names = engine.load_images(archive)?;
+        let old_id = name.map(|name| engine.image_id(name)).transpose()?.flatten();
+        let names = match name {
+            Some(name) => {
+                upload::load(&self.context, engine, name, archive)?;
+                vec![image_ref::normalize(name)]
+            }
+            None => engine.load_images(archive)?,
+        };
         // Look the IDs up before the slow sync, during which another client could move a tag.
         let to_trust =
             names.iter().filter(|_| trust).filter_map(|name| engine.image_id(name).transpose());
@@ -100,9 +118,15 @@ impl Inventory for AgentBackend {
         }
         log::info!("loaded images from an archive: {}", names.join(", "));
         let is_named = |image: &StoredImage| {
-            names.contains(&image.id) || image.tags.iter().any(|tag| names.contains(tag))
+            let is_loaded = |tag: &String| names.iter().any(|name| image_ref::is_same(name, tag));
+            names.contains(&image.id) || image.tags.iter().any(is_loaded)
         };
-        let loaded: Vec<StoredImage> = engine.images()?.into_iter().filter(is_named).collect();
+        let (loaded, others): (Vec<_>, Vec<_>) = engine.images()?.into_iter().partition(is_named);
+        if let Some(old) = others.iter().find(|image| Some(&image.id) == old_id.as_ref())
+            && old.tags.iter().all(|tag| tag.contains('@') || *tag == old.id)
+        {
+            self.context.send(Event::ImageReplaced(ImageId::new(&*old.id)));
+        }
         for image in &loaded {
             self.context.send(Event::ImageLoaded(ImageId::new(&*image.id)));
             for tag in &image.tags {

@@ -15,7 +15,7 @@ use crossbeam_channel::Receiver;
 use self::counters::Counters;
 use self::role::Role;
 use self::usage_history::UsageHistory;
-use super::wire::{Accepted, JoinErrorReason, MessageResponse, Settings, SetupResult};
+use super::wire::{Accepted, ImageLayers, JoinErrorReason, MessageResponse, Settings, SetupResult};
 use crate::domain::ids::{ContainerId, TaskId, Uid, WorkloadKey};
 use crate::domain::protocol::{
     Applied, AppliedItem, AppliedRegistry, Change, Found, ImageChoice, Rejection, Request,
@@ -162,8 +162,16 @@ pub trait Inventory {
     /// Returns the workloads that keep an image which `images.trust` would now refuse, with its ID.
     fn untrusted_workloads(&self) -> Vec<(WorkloadKey, String)>;
     /// Loads the images in an archive into the engine and returns them. With `trust`, they may run
-    /// whatever `images.trust` says.
-    fn load_images(&self, archive: &mut dyn Read, trust: bool) -> BackendResult<Vec<StoredImage>>;
+    /// whatever `images.trust` says. With `name`, the archive has one image, and may leave out the
+    /// layers that [`Self::image_layers`] reports.
+    fn load_images(
+        &self,
+        archive: &mut dyn Read,
+        name: Option<&str>,
+        trust: bool,
+    ) -> BackendResult<Vec<StoredImage>>;
+    /// Returns the device's platform, and the layers that an upload of `image` may leave out.
+    fn image_layers(&self, image: &str) -> BackendResult<ImageLayers>;
     /// Removes a named volume with its data. Fails if the volume does not exist or is in use.
     fn remove_volume(&self, name: &str) -> BackendResult<()>;
 }

@@ -28,9 +28,11 @@ pub fn handle(
             }))
         }
         ListVolumes(name) => Reply::list(backend.volumes(name.as_deref())?.into_iter().map(volume)),
-        LoadImages { trust } => {
-            Reply::list(backend.load_images(body, trust)?.into_iter().map(image_without_users))
+        LoadImages { name, trust } => {
+            let loaded = backend.load_images(body, name.as_deref(), trust)?;
+            Reply::list(loaded.into_iter().map(image_without_users))
         }
+        ListLayers(image) => Reply::ok(&backend.image_layers(&image)?),
         PruneImages { dry_run } => {
             let PruneResult { removed, failed } = backend.prune_images(dry_run)?;
             let items = removed.into_iter().map(image_without_users).collect();

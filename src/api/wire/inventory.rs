@@ -26,6 +26,26 @@ pub struct Image {
     pub untrusted_for: Vec<String>,
 }
 
+/// The name of the image's configuration in an upload that may leave out layers.
+pub const UPLOADED_CONFIG: &str = "config.json";
+
+/// What a client needs to know to build an image for the device, and to upload only its new layers.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct ImageLayers {
+    /// The device's platform, such as `linux/arm64`.
+    pub platform: String,
+    /// The ID of the image that has the requested name. Omitted if there is none.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub id: String,
+    /// The diff IDs of each image on the device, lowest layer first. An upload may leave out the
+    /// leading layers that it shares with one of these images.
+    pub images: Vec<Vec<String>>,
+    /// The diff IDs of the layers that an unfinished upload has left. They may be left out too.
+    pub received: Vec<String>,
+}
+
 /// The result of pruning unused images.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -60,7 +60,7 @@ pub use error::{ErrorBody, ErrorDetail, ManifestError, NameMatch};
 pub use event::Transition;
 pub use exec::{ExecBody, ExecControl, ExecResult, ExecSession};
 pub use history::HistoryEntry;
-pub use inventory::{Image, PrunedImages, Volume};
+pub use inventory::{Image, ImageLayers, PrunedImages, UPLOADED_CONFIG, Volume};
 pub use journal::{ClusterJournalEntry, JournalEntry};
 pub use membership::{ClusterCa, ClusterPatch, CreatedJoinToken, JoinTokenBody, JoinTokenInfo};
 pub use node::{NodeResources, NodeUsage, NodeWorkload};

@@ -36,7 +36,8 @@ fn schemas() -> BTreeMap<String, Schema> {
         AgentMemory ApiTokenInfo AuditEntry CreatedJoinToken JoinTokenInfo
         Accepted Applied CatalogItem ClusterAccepted ClusterExport ClusterInfo ClusterNode
         ClusterRollout DrainedInstance ErrorBody ExecResult ExecSession HealthResponse HistoryEntry
-        Image JournalEntry ClusterJournalEntry LoginCode MessageResponse NodeResources OutputEvent Pool
+        Image ImageLayers
+        JournalEntry ClusterJournalEntry LoginCode MessageResponse NodeResources OutputEvent Pool
         PrunedImages Registry ResourceCheck Status Task ThreadSamples Token Transition Version
         ClusterConfirmation ClusterRelease NodesChanged Secret SetupResult Volume Workload
     }

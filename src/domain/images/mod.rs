@@ -83,6 +83,14 @@ impl ImageManager {
         }
     }
 
+    /// Makes an old build prunable, because repeated builds would otherwise fill the disk.
+    pub fn on_image_replaced(&mut self, cx: &mut Cx, id: &str) {
+        self.change_managed(cx, |managed| managed.add(id));
+        if cx.store.has_unsaved_images() {
+            cx.commit(CommitKind::Bookkeeping, Vec::new());
+        }
+    }
+
     /// Retries the starts and updates that failed for lack of `image`, which a user has pulled or
     /// loaded.
     pub fn on_image_provided(cx: &mut Cx, image: &str) {

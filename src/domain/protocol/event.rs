@@ -90,6 +90,8 @@ pub enum Event {
     ImageUpToDate(PullId, ImageId),
     /// A user loaded the image with this ID from an archive.
     ImageLoaded(ImageId),
+    /// The image with this ID has lost its last tag to a newer build.
+    ImageReplaced(ImageId),
     /// An image that a user loaded from an archive has this tag.
     TagLoaded(String),
     /// An [`Effect::PollTag`](super::Effect::PollTag) has found an image, or `None` if the tag has

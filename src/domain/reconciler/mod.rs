@@ -276,6 +276,7 @@ impl Reconciler {
             Event::ImagePulled(pull, id) => images.on_image_pulled(cx, pull, id.as_str()),
             Event::ImageUpToDate(pull, id) => images.on_image_resolved(cx, pull, id.as_str()),
             Event::ImageLoaded(id) => images.on_image_loaded(cx, id.as_str()),
+            Event::ImageReplaced(id) => images.on_image_replaced(cx, id.as_str()),
             Event::TagLoaded(tag) => ImageManager::on_image_provided(cx, &tag),
             Event::TagPolled(result) => self.polls.on_polled(cx, result),
             Event::ImageDiskUsage(percent) => images.on_disk_usage(cx, percent),

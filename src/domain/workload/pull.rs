@@ -314,8 +314,9 @@ impl Workload {
             self.pull.pulled_old_image == Some(self.next_image())
         };
         let text = if spec.pull == PullPolicy::Never && pinned.is_none() {
-            "the image is not present and this workload never pulls it; load the image, or set \
-             pull: missing (in an ioFog microservice, set a registry other than from_cache)"
+            "the image is not present and this workload never pulls it; load the image, build it \
+             with `bargee build`, or set pull: missing (in an ioFog microservice, set a registry \
+             other than from_cache)"
         } else if is_pulled {
             "the image was pulled, but the engine cannot find it"
         } else if self.is_pulling() {

@@ -45,7 +45,7 @@ impl Operation {
         for [name, location, example] in &self.parameters {
             match location.as_str() {
                 "path" => target = target.replace(&format!("{{{name}}}"), example),
-                _ if all || self.path.ends_with(":pull") => {
+                _ if all || self.path.ends_with(":pull") || self.path.ends_with(":layers") => {
                     target.push_str(&format!("{name}={example}&"))
                 }
                 _ => {}

@@ -531,9 +531,14 @@ impl Inventory for FakeBackend {
         Vec::new()
     }
 
+    fn image_layers(&self, _: &str) -> BackendResult<bargee::api::wire::ImageLayers> {
+        Ok(bargee::api::wire::ImageLayers { platform: "linux/arm64".into(), ..Default::default() })
+    }
+
     fn load_images(
         &self,
         archive: &mut dyn Read,
+        _: Option<&str>,
         _: bool,
     ) -> Result<Vec<StoredImage>, BackendError> {
         let reject = |reason: String| {
