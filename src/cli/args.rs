@@ -7,10 +7,10 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::commands::{
-    adopt, agent, alerts, audit, catalog, cluster, completion, config, confirm, controlplane,
-    debug, deploy, describe, diff, doctor, events, exec, graph, history, image, inspect, journal,
-    lifecycle, login, logs, node, pool, provision, ps, quiesce, registry, rollout, run, secret,
-    set, setup, stats, status, token, ui, validate, version, volume,
+    adopt, agent, alerts, audit, build, catalog, cluster, completion, config, confirm,
+    controlplane, debug, deploy, describe, diff, doctor, events, exec, graph, history, image,
+    inspect, journal, lifecycle, login, logs, node, pool, provision, ps, quiesce, registry,
+    rollout, run, secret, set, setup, stats, status, token, ui, validate, version, volume,
 };
 use super::context::Context;
 use super::error::Result;
@@ -85,6 +85,7 @@ pub(crate) enum Command {
 pub(crate) enum ClientCommand {
     #[command(visible_alias = "apply")]
     Deploy(deploy::Args),
+    Build(build::Args),
     Diff(diff::Args),
     Delete(lifecycle::delete::Args),
     #[command(flatten)]
@@ -149,6 +150,7 @@ impl ClientCommand {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         match self {
             Self::Deploy(args) => args.run(cx),
+            Self::Build(args) => args.run(cx),
             Self::Diff(args) => args.run(cx),
             Self::Delete(args) => args.run(cx),
             Self::History(command) => command.run(cx),

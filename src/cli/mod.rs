@@ -6,10 +6,12 @@
 //!
 //! Each module imports only from those to its left:
 //! `text` < `style` < `error` < `io` < `output`, `client`, `manifest_files`, `contexts` < `global`
-//! < `context` < `scope`, `application` < `input`, `volumes`, `wait` < `commands` < `args`.
+//! < `context` < `scope`, `application` < `input`, `volumes`, `wait` < `build` < `commands`
+//! < `args`.
 
 mod application;
 mod args;
+mod build;
 mod client;
 mod commands;
 mod compose_checks;

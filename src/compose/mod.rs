@@ -21,6 +21,7 @@ mod files;
 mod load;
 mod source_map;
 
+pub use convert::{Build, BuildPolicy};
 pub use files::{ReadFile, default_file_names, default_files, read_file};
 pub use load::clean_path;
 use load::{Loaded, Loader};
@@ -59,6 +60,8 @@ pub struct Project {
     pub workloads: Vec<String>,
     /// The generated manifests as YAML text. They have not been validated.
     pub manifests: String,
+    /// How to build the images of the services that have a `build` section.
+    pub builds: Vec<Build>,
     /// Problems in the Compose files that do not prevent the project from running.
     pub warnings: Vec<ValidationError>,
     /// The Compose files that were read, as `(name, text)`. Env files are left out, because they
@@ -160,6 +163,7 @@ pub fn read_with(input: &Input, read_file: ReadFile<'_>) -> Result<Project, Vec<
         application: converted.application.to_string(),
         workloads,
         manifests: converted.manifests,
+        builds: converted.builds,
         warnings: source_map.locate_all(warnings),
         sources: source_map.compose_files(),
         has_local_paths,

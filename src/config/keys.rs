@@ -75,8 +75,8 @@ pub(super) const CONTROLLER: Schema =
     Schema { path: "controller", keys: &["localApiPort", "rebootCommand", "remoteExec"] };
 
 /// The environment variables that only the CLI reads.
-pub(super) const CLI_VARIABLES: [&str; 4] =
-    ["BARGEE_CONTEXT", "BARGEE_HOST", "BARGEE_TOKEN", "BARGEE_CA_FILE"];
+pub(super) const CLI_VARIABLES: [&str; 5] =
+    ["BARGEE_BUILDER", "BARGEE_CONTEXT", "BARGEE_HOST", "BARGEE_TOKEN", "BARGEE_CA_FILE"];
 
 pub(super) const CLUSTER: Schema = Schema {
     path: "cluster",

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::image;
 use crate::api::wire::{Accepted, Applied, Change, TaskState};
+use crate::cli::build::BuildArgs;
 use crate::cli::compose_checks;
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Result};
@@ -57,7 +58,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     input: InputArgs,
     /// Validate the manifests and show what would change
-    #[arg(long)]
+    #[arg(long, conflicts_with = "build")]
     dry_run: bool,
     /// Remove previously deployed workloads of the same applications that are not in the manifests
     #[arg(long)]
@@ -74,6 +75,8 @@ pub(crate) struct Args {
     /// Pull the images, and update the workloads whose image has changed
     #[arg(long, conflicts_with_all = ["cluster", "dry_run"])]
     pull: bool,
+    #[command(flatten)]
+    build: BuildArgs,
     /// Allow memory reservations to exceed the node's capacity
     #[arg(long, conflicts_with = "cluster")]
     overcommit: bool,
@@ -107,6 +110,9 @@ impl Args {
             for item in preview.items.iter().filter(|item| item.change == Change::Removed) {
                 cx.io.note(&format!("{} will be removed: it is not in the manifests", item.key));
             }
+        }
+        if !self.dry_run {
+            self.build.run(cx, &manifests, &scope)?;
         }
         if !self.dry_run && !scope.is_cluster() {
             self.pull_images(cx, &manifests)?;

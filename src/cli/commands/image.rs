@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 use std::fs::File;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
@@ -14,7 +14,7 @@ use crate::api::wire::{Accepted, Image, List, PrunedImages, Task};
 use crate::cli::client::ApiError;
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
-use crate::cli::output::progress::{Row, TransferProgress};
+use crate::cli::output::progress::{ProgressReader, TransferProgress};
 use crate::cli::text;
 use crate::cli::wait::task::wait_for_pull;
 use crate::limits;
@@ -74,7 +74,7 @@ pub(crate) enum Command {
         #[arg(value_parser = NonEmptyStringValueParser::new())]
         names: Vec<String>,
     },
-    /// Remove unused images that bargee pulled
+    /// Remove unused images that bargee pulled, and old builds
     #[command(after_help = PRUNE_HELP)]
     Prune {
         /// Only show what would be removed
@@ -156,7 +156,7 @@ fn load(cx: &mut Context, file: &Path, trust: bool) -> Result {
     } else {
         &mut File::open(file).map_err(|error| read_error(&error))?
     };
-    let mut archive = ProgressReader { source, progress, stderr: cx.io.stderr, bytes_read: 0 };
+    let mut archive = ProgressReader::new(source, 0, progress, cx.io.stderr);
     let path = if trust { "/v1/images:load?trust=true" } else { "/v1/images:load" };
     let result = cx.client.upload(path, &mut archive, read_error);
     drop(archive);
@@ -173,23 +173,6 @@ fn load(cx: &mut Context, file: &Path, trust: bool) -> Result {
         cx.io.println(&format!("loaded {} ({})", names(image), short_id(image)))?;
     }
     Ok(())
-}
-
-struct ProgressReader<'a> {
-    source: &'a mut dyn Read,
-    progress: TransferProgress<'a>,
-    stderr: &'a mut dyn Write,
-    bytes_read: u64,
-}
-
-impl Read for ProgressReader<'_> {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let length = self.source.read(buffer)?;
-        self.bytes_read += length as u64;
-        let text = format!("{} sent", text::bytes(self.bytes_read));
-        self.progress.update(Row { text, bar: None }, self.stderr);
-        Ok(length)
-    }
 }
 
 fn prune(cx: &mut Context, dry_run: bool) -> Result {

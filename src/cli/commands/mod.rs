@@ -5,6 +5,7 @@ pub(crate) mod adopt;
 pub(crate) mod agent;
 pub(crate) mod alerts;
 pub(crate) mod audit;
+pub(crate) mod build;
 pub(crate) mod catalog;
 pub(crate) mod cluster;
 pub(crate) mod completion;

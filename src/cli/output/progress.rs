@@ -1,6 +1,6 @@
 //! Progress on stderr: redrawn in place on a terminal, and printed line by line otherwise.
 
-use std::io::Write;
+use std::io::{self, Read, Write};
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
@@ -101,6 +101,36 @@ impl<'a> TransferProgress<'a> {
             self.next_line_ms = now + limits::PROGRESS_LINE_INTERVAL_MS;
             self.last_line = row.text;
         }
+    }
+}
+
+/// Reports how much of an upload has been read.
+pub(crate) struct ProgressReader<'a> {
+    source: &'a mut dyn Read,
+    sent: Fraction,
+    progress: TransferProgress<'a>,
+    stderr: &'a mut dyn Write,
+}
+
+impl<'a> ProgressReader<'a> {
+    /// Wraps `source`, which has `total` bytes, or 0 if that is unknown.
+    pub(crate) fn new(
+        source: &'a mut dyn Read,
+        total: u64,
+        progress: TransferProgress<'a>,
+        stderr: &'a mut dyn Write,
+    ) -> Self {
+        Self { source, sent: Fraction { done: 0, total }, progress, stderr }
+    }
+}
+
+impl Read for ProgressReader<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.source.read(buffer)?;
+        self.sent.done += length as u64;
+        let text = format!("{} sent", text::bytes(self.sent.done));
+        self.progress.update(Row { text, bar: Some(self.sent) }, self.stderr);
+        Ok(length)
     }
 }
 

@@ -118,6 +118,21 @@ pub const SERVICE: Keys = Keys {
     ],
 };
 
+pub const BUILD: Keys = Keys {
+    honored: "context dockerfile dockerfile_inline args target labels tags platforms cache_from \
+        cache_to no_cache no_cache_filter pull network extra_hosts shm_size ulimits secrets ssh \
+        additional_contexts privileged entitlements provenance sbom",
+    ignored: &[("isolation", "it only applies to Windows containers")],
+    unsupported: &[],
+};
+
+/// The keys of an item in a build's `secrets`.
+pub const BUILD_SECRET: Keys = Keys {
+    honored: "source target",
+    ignored: &[("uid gid mode", "the Dockerfile sets it where it mounts the secret")],
+    unsupported: &[],
+};
+
 pub const HEALTHCHECK: Keys =
     Keys::honored("test interval timeout retries start_period start_interval disable");
 pub const LOGGING: Keys = Keys::honored("driver options");
@@ -252,6 +267,8 @@ pub const SUBNET: Keys = Keys {
 pub const ALL: &[Keys] = &[
     PROJECT,
     SERVICE,
+    BUILD,
+    BUILD_SECRET,
     HEALTHCHECK,
     LOGGING,
     DEPENDENCY,

@@ -18,6 +18,7 @@ use crate::yaml::Diagnostics;
 use crate::yaml::field::{Field, Members};
 use crate::yaml::nearest::did_you_mean;
 
+mod build;
 mod extension;
 mod files;
 mod keys;
@@ -34,6 +35,7 @@ mod values;
 #[cfg(test)]
 mod tests;
 
+pub use build::{Build, BuildPolicy};
 pub use output::Origins;
 use output::{ManifestValue, Writer};
 use values::{given, is_blank, read, text_at};
@@ -44,6 +46,7 @@ pub struct Converted {
     /// The manifests as YAML documents. They have not been validated.
     pub manifests: String,
     pub origins: Origins,
+    pub builds: Vec<Build>,
 }
 
 /// Converts the merged Compose YAML `root` to bargee manifests. `project_name` is the name that
@@ -92,8 +95,10 @@ pub fn convert(
     if services.all.iter().all(|service| service.workloads.is_empty()) && !root.has_errors() {
         root.report("the Compose project has no service to run; check its services and profiles");
     }
+    let builds = services.all.iter().filter_map(|it| build::convert(&project, &services, it));
+    let builds = builds.collect();
     let (application, Writer { text, origins }) = (project.application.clone(), writer);
-    (!root.has_errors()).then_some(Converted { application, manifests: text, origins })
+    (!root.has_errors()).then_some(Converted { application, manifests: text, origins, builds })
 }
 
 /// Returns the names of a Compose project's workloads as `application/name`, without converting its

@@ -1,5 +1,6 @@
 //! Assembles the manifests of one Compose service, and converts its image and process settings.
 
+use super::build::{self, BuildPolicy};
 use super::output::{ManifestValue, Pair};
 use super::values::{self, flag, given, is_null, read, string_map, strings, text};
 use super::{Project, Service, Services, keys, optional_section};
@@ -74,7 +75,7 @@ fn process(project: &Project, service: &Service) -> Vec<Pair> {
     };
     vec![
         ("image", image(project, service)),
-        ("pull", read(members, "pull_policy", |field| pull(project, field))),
+        ("pull", pull_policy(project, service)),
         ("platform", read(members, "platform", platform)),
         ("runtime", read(members, "runtime", text)),
         ("entrypoint", entrypoint(project, members)),
@@ -91,34 +92,33 @@ fn process(project: &Project, service: &Service) -> Vec<Pair> {
 }
 
 fn image(project: &Project, service: &Service) -> Option<ManifestValue> {
-    let build = service.members.get("build").filter(|build| !is_null(build));
-    match (given(&service.members, "image"), build) {
-        (Some(image), build) => {
-            if let Some(build) = build {
-                let message = "is ignored, because bargee does not build images; the image must \
-                    be in a registry or on the device";
-                project.warn(&build, message);
-            }
-            text(&image)
-        }
+    let field = ["image", "build"].into_iter().find_map(|key| given(&service.members, key));
+    match field {
+        Some(field) => Some(ManifestValue::text(&field, build::image_name(project, service)?)),
         // A service without replicas is often only a template for `extends`.
-        (None, _) if service.workloads.is_empty() => None,
-        (None, Some(build)) => build.reject(
-            "bargee does not build images; build and push the image, then set image to its name",
-        ),
-        (None, None) => service.field.reject("the service has no image; set image"),
+        None if service.workloads.is_empty() => None,
+        None => service.field.reject("the service has no image; set image or build"),
+    }
+}
+
+/// Converts `pull_policy`. An image that only a build provides is never pulled, because a registry
+/// may have another image of that name.
+fn pull_policy(project: &Project, service: &Service) -> Option<ManifestValue> {
+    let written = read(&service.members, "pull_policy", |field| pull(project, field));
+    let is_pushed = project.cluster.is_some() && build::is_published(&service.members);
+    match build::policy(&service.members) {
+        Some(BuildPolicy::Always | BuildPolicy::IfMissing) if !is_pushed => {
+            Some(ManifestValue::text(service.field, "never"))
+        }
+        _ => written,
     }
 }
 
 fn pull(project: &Project, field: &Field) -> Option<ManifestValue> {
     let expected = "always, never, missing, build, daily, weekly or every_DURATION";
     let policy = match field.text(expected)? {
-        "missing" | "if_not_present" => return None,
+        "missing" | "if_not_present" | "build" => return None,
         policy @ ("always" | "never") => policy,
-        "build" => {
-            project.warn(field, "bargee does not build images; the image is pulled if missing");
-            return None;
-        }
         text if matches!(text, "daily" | "weekly" | "refresh") || text.starts_with("every_") => {
             let message = "the image is pulled whenever the service changes; set update.poll \
                 under x-bargee to follow its tag";
@@ -130,13 +130,17 @@ fn pull(project: &Project, field: &Field) -> Option<ManifestValue> {
     Some(ManifestValue::text(field, policy))
 }
 
-/// Converts `platform` to the form `linux/arm64`. Like Docker, accepts an architecture without an
-/// OS, and the names `x86_64` and `aarch64`.
 fn platform(field: &Field) -> Option<ManifestValue> {
+    Some(ManifestValue::text(field, platform_name(field)?))
+}
+
+/// Converts a platform to the form `linux/arm64`. Like Docker, accepts an architecture without an
+/// OS, and the names `x86_64` and `aarch64`.
+pub fn platform_name(field: &Field) -> Option<String> {
     let name = field.text("a platform such as linux/arm64")?.to_ascii_lowercase();
     let name = name.replace("x86_64", "amd64").replace("aarch64", "arm64");
     let name = if name.contains('/') { name } else { format!("linux/{name}") };
-    (name != "linux/linux").then(|| ManifestValue::text(field, name))
+    (name != "linux/linux").then_some(name)
 }
 
 /// Converts `entrypoint`. An empty value clears the image's entrypoint, whereas for most Compose

@@ -99,7 +99,6 @@ fn compose_keys_equal_their_native_fields() {
 #[test]
 fn key_without_effect_gets_a_warning_and_the_rest_is_valid() {
     for (compose, field) in [
-        ("build: .", "build"),
         ("attach: false", "attach"),
         ("command: a && b", "command"),
         ("network_mode: host, ports: ['80:80']", "ports"),
@@ -116,6 +115,24 @@ fn key_without_effect_gets_a_warning_and_the_rest_is_valid() {
         let (converted, warnings) = try_convert(&project(compose)).expect(compose);
         assert_eq!(warnings, [format!("services.web.{field}")]);
         decode(&converted);
+    }
+}
+
+#[test]
+fn built_image_is_pulled_only_if_a_registry_can_have_it() {
+    use super::BuildPolicy::{Always, IfMissing, IfPullFails, Never};
+    use crate::domain::spec::PullPolicy;
+    for (keys, image, build, pull) in [
+        ("", "my_shop-web", IfMissing, PullPolicy::Never),
+        ("image: web, pull_policy: always", "web", IfMissing, PullPolicy::Never),
+        ("image: r.io/web", "r.io/web", IfPullFails, PullPolicy::Missing),
+        ("image: r.io/web, pull_policy: build", "r.io/web", Always, PullPolicy::Never),
+        ("image: r.io/web, pull_policy: always", "r.io/web", Never, PullPolicy::Always),
+    ] {
+        let compose = format!("services: {{web: {{build: {{context: /a}}, {keys}}}}}");
+        let converted = try_convert(&compose).unwrap().0;
+        let spec = decode(&converted).workloads.remove(0).spec;
+        assert_eq!((&*spec.image, converted.builds[0].policy, spec.pull), (image, build, pull));
     }
 }
 
@@ -154,7 +171,7 @@ fn key_that_cannot_be_honored_is_an_error() {
         );
     }
     for (services, field) in [
-        ("{web: {build: .}}", "services.web.build"),
+        ("{web: {build: {context: ., dockerfle: a}}}", "services.web.build.dockerfle"),
         ("{a_b: {image: a}, a-b: {image: a}}", "services.a-b"),
         ("{a: {image: a, scale: 2}, a-2: {image: a}}", "services.a-2"),
         ("{}", ""),

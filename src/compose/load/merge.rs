@@ -45,7 +45,8 @@ fn is_replaced(earlier: &Node, later: &Node, path: &[&str]) -> bool {
         | ["services", _, EXTENSION_KEY, "healthCheck", "test"]
         | ["services", _, EXTENSION_KEY, "rollout", "batch" | "canary"]
         | [EXTENSION_KEY, "rollout", "batch" | "canary"]
-        | ["services", _, "environment" | "labels" | "ulimits", _] => true,
+        | ["services", _, "environment" | "labels" | "ulimits", _]
+        | ["services", _, "build", "args" | "ulimits", _] => true,
         // The options of one logging driver mean nothing to another.
         ["services", _, "logging"] => {
             let drivers = tree::get_text(earlier, "driver").zip(tree::get_text(later, "driver"));

@@ -21,6 +21,7 @@ use crate::util::interpolate::Interpolator;
 use crate::util::text::quoted;
 use crate::yaml::{self, Diagnostics, Node, Value};
 
+mod build;
 mod environment;
 mod interpolate;
 mod merge;
@@ -215,6 +216,7 @@ impl<'a> Loader<'a> {
         }
         merge::finish(&mut merged, &[]);
         self.resolve_resource_paths(&mut merged, scope);
+        self.complete_builds(&mut merged, scope)?;
         self.inherit_variables(&mut merged, scope.variables)?;
         Some(merged)
     }

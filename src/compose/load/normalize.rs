@@ -43,12 +43,13 @@ impl Loader<'_> {
                     Value::Sequence(vec![Rc::new(tree::derived(node, node.value.clone()))]);
             }
         }
+        self.normalize_build(service, scope);
         self.resolve_service_paths(service, scope);
     }
 
     /// If the value of `key` is a YAML list, replaces it with a mapping. `to_entry` converts each
     /// list item to a mapping entry.
-    fn list_to_mapping(
+    pub(super) fn list_to_mapping(
         &mut self,
         parent: &mut Node,
         key: &str,
@@ -75,7 +76,7 @@ impl Loader<'_> {
     }
 
     /// Rewrites `extra_hosts` as a mapping from each host name to a list of addresses.
-    fn normalize_extra_hosts(&mut self, node: &mut Node) {
+    pub(super) fn normalize_extra_hosts(&mut self, node: &mut Node) {
         let written = self.entries_of(node, |text, item| {
             let (host, address) =
                 text.split_once('=').or(text.split_once(':')).unwrap_or((text, ""));
@@ -104,7 +105,7 @@ impl Loader<'_> {
 }
 
 /// Converts the list item `NAME=value` or `NAME` to a mapping entry.
-fn assignment(text: &str, item: &Node) -> Entry {
+pub(super) fn assignment(text: &str, item: &Node) -> Entry {
     match text.split_once('=') {
         Some((name, value)) => tree::entry(name, tree::derived(item, tree::string(value))),
         None => tree::entry(text, tree::derived(item, tree::null())),

@@ -316,3 +316,41 @@ fn errors_name_the_file_line_and_field() {
     let errors = load(&input(&["services: {}", "a: 1\na: 2"]), &[]).errors;
     assert_eq!(locations(&errors), ["1.yaml:2 a"]);
 }
+
+#[test]
+fn build_sections_merge_and_become_options_of_the_build_command() {
+    let first = "
+services:
+  web: {build: ./web, depends_on: [Base_1]}
+  Base_1: {scale: 0, build: {dockerfile_inline: FROM scratch, secrets: [unset]}}
+secrets: {key: {file: key.txt}, token: {environment: SET}, unset: {environment: UNSET}}";
+    let second = "
+services:
+  web:
+    build:
+      dockerfile: prod.Dockerfile
+      args: [A=1, SET, UNSET]
+      target: prod
+      no_cache: true
+      pull: false
+      ssh: [default, git=./id]
+      extra_hosts: ['db:10.0.0.1']
+      ulimits: {nofile: {soft: 1, hard: 2}}
+      additional_contexts: {base: 'service:Base_1', docs: ../docs, git: 'https://a/b.git'}
+      secrets: [key, {source: token, target: npm}]";
+    let input = Input { environment: variables(&[("SET", "v")]), ..input(&[first, second]) };
+    let mut no_files = |_: &Path| Err(io::Error::from(ErrorKind::NotFound));
+    let project = crate::compose::read_with(&input, &mut no_files).unwrap();
+    let [web, base] = &project.builds[..] else { panic!("{:?}", project.builds) };
+    let expected = "--target=prod --no-cache --build-arg=A=1 --build-arg=SET=v --ssh=default \
+        --ssh=git=/srv/My.App/id --add-host=db:10.0.0.1 --ulimit=nofile=1:2 \
+        --file=/srv/My.App/web/prod.Dockerfile --build-context=base=docker-image://myapp-base_1 \
+        --build-context=docs=/srv/docs --build-context=git=https://a/b.git \
+        --secret=id=key,src=/srv/My.App/key.txt --secret=id=npm,env=BUILD_SECRET_0";
+    assert_eq!(web.options.join(" "), expected);
+    assert_eq!((&*web.image, &*web.context), ("myapp-web", "/srv/My.App/web"));
+    assert_eq!(web.secrets, [("BUILD_SECRET_0".to_owned(), "v".to_owned())]);
+    assert_eq!(web.bases, ["Base_1"]);
+    assert_eq!((&*base.context, base.is_deployed), ("/srv/My.App", false));
+    assert!(base.missing_secret.is_some() && web.missing_secret.is_none());
+}

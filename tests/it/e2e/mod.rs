@@ -4,6 +4,7 @@
 pub mod adoption;
 mod agent_shutdown;
 mod anonymous_volumes;
+mod build;
 mod catalog;
 mod compose;
 mod containerd;

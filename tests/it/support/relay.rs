@@ -30,6 +30,7 @@ struct State {
     reset_after: Option<u64>,
     pause_at: Option<u64>,
     received: u64,
+    uploaded: usize,
 }
 
 impl Relay {
@@ -117,6 +118,11 @@ impl Relay {
     pub fn received(&self) -> u64 {
         self.shared.state.lock().received
     }
+
+    /// Returns the number of bytes that all clients together have sent.
+    pub fn uploaded_bytes(&self) -> usize {
+        self.shared.state.lock().uploaded
+    }
 }
 
 impl Shared {
@@ -127,6 +133,7 @@ impl Shared {
             if self.state.lock().drops_request.as_mut().is_some_and(|drops| drops(&request)) {
                 break;
             }
+            self.state.lock().uploaded += length;
             server.write_all(&buffer[..length])?;
         }
         Ok(())
