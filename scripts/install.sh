@@ -3,11 +3,15 @@
 #
 #   install.sh [--binary FILE] [--init systemd|openrc|procd|sysv] [--root DIR] [--no-start]
 #   install.sh --uninstall [--purge] [--root DIR]
+#   install.sh --user [--binary FILE] [--no-start]
+#   install.sh --user --uninstall [--purge]
 #
 # FILE defaults to bargee-ARCH next to this script, then to target/dist/bargee-ARCH. It is verified
 # against FILE.sha256 if that exists. --root DIR installs under DIR and starts nothing, which is
 # useful for OS images and tests. The init system is detected; `sysv` includes busybox init. Unless
 # --no-start or --root is given, the script returns once the agent serves its API.
+#
+# --user installs a systemd user service in the home directory, for rootless Docker or Podman.
 #
 # Reinstalling replaces the binary and restarts the agent while the workloads keep running.
 # --uninstall keeps the configuration, data and containers; --purge also deletes configuration and
@@ -22,6 +26,7 @@ INIT=
 ACTION=install
 START=yes
 PURGE=
+FOR_USER=
 SNAP_DOCKER=snap.docker.dockerd.service
 DROP_INS=/etc/systemd/system/bargee.service.d
 # The data directory on OpenWrt, where /var is in memory.
@@ -49,6 +54,7 @@ parse_arguments() {
                 esac
                 shift
                 ;;
+            --user) FOR_USER=yes ;;
             --no-start) START= ;;
             --uninstall) ACTION=uninstall ;;
             --purge) PURGE=yes ;;
@@ -64,6 +70,7 @@ parse_arguments() {
         *) die "--init must be systemd, openrc, procd or sysv, not '$INIT'" ;;
     esac
     [ -z "$PURGE" ] || [ "$ACTION" = uninstall ] || die "--purge requires --uninstall"
+    [ -z "$FOR_USER" ] || [ -z "$ROOT$INIT" ] || die "--user cannot be used with --root or --init"
     # A service installed under --root cannot be started.
     [ -z "$ROOT" ] || START=
 }
@@ -104,10 +111,20 @@ verify_checksum() {
     [ "$expected" = "$actual" ] || die "$BINARY does not match $BINARY.sha256"
 }
 
+# check_config FILE : checks the configuration with the binary FILE.
+check_config() {
+    if [ -n "$FOR_USER" ]; then
+        with_settings env HOME="$HOME" XDG_CONFIG_HOME="$CONFIG_HOME" XDG_DATA_HOME="$DATA_HOME" \
+            "$1" config check
+    else
+        with_settings "$1" config check
+    fi
+}
+
 # check_binary FILE : fails if the agent could not start from FILE. A damaged file may run as a
 # script and succeed, so the test is for output.
 check_binary() {
-    [ -z "$START" ] || [ -n "$(with_settings "$1" config check)" ] || {
+    [ -z "$START" ] || [ -n "$(check_config "$1")" ] || {
         echo "error: $BINARY does not run on this device, or rejects the configuration" >&2
         return 1
     }
@@ -360,21 +377,93 @@ uninstall() {
     echo "Its containers were not removed. List them with: docker ps --filter label=bargee.uid"
 }
 
+# Sets the paths of `--user`. They must match those in src/config/paths.rs.
+select_user_paths() {
+    [ "$(id -u)" != 0 ] || die "--user installs for an unprivileged user: run it without sudo"
+    CONFIG_HOME=$HOME/.config DATA_HOME=$HOME/.local/share
+    case ${XDG_CONFIG_HOME:-} in /*) CONFIG_HOME=$XDG_CONFIG_HOME ;; esac
+    case ${XDG_DATA_HOME:-} in /*) DATA_HOME=$XDG_DATA_HOME ;; esac
+    export XDG_RUNTIME_DIR="${XDG_RUNTIME_DIR:-/run/user/$(id -u)}"
+    RUN_DIR=$XDG_RUNTIME_DIR
+    ENVIRONMENT_FILE=$CONFIG_HOME/bargee/environment
+    USER_BINARY=$HOME/.local/bin/bargee
+    USER_UNIT=$CONFIG_HOME/systemd/user/bargee.service
+    systemctl --user show-environment >/dev/null 2>&1 || die "systemd is not running for this" \
+        "user: log in directly instead of with su, or run 'sudo loginctl enable-linger $(id -un)'"
+}
+
+# The service gets this shell's directories, which systemd may not know, so that the CLI finds it.
+print_user_unit() {
+    cat "$HERE/service/bargee-user.service"
+    sed 's/%/%%/g' <<END
+Environment="XDG_CONFIG_HOME=$CONFIG_HOME" "XDG_DATA_HOME=$DATA_HOME"
+EnvironmentFile=-$ENVIRONMENT_FILE
+WorkingDirectory=-$DATA_HOME/bargee
+END
+}
+
+install_for_user() {
+    mkdir -p "$CONFIG_HOME/bargee" "$DATA_HOME/bargee"
+    chmod 700 "$CONFIG_HOME/bargee" "$DATA_HOME/bargee"
+    install_file "$BINARY" "$USER_BINARY" 755 check_binary
+    print_defaults 'systemctl, --user, restart, docker.service' \
+        | install_file - "$CONFIG_HOME/bargee/defaults.yaml" 644
+    print_user_unit | install_file - "$USER_UNIT" 644
+    systemctl --user --quiet enable "$USER_UNIT"
+    if [ -n "$START" ]; then
+        mark_upgrade
+        systemctl --user restart bargee.service \
+            || die "bargee did not start: see 'journalctl --user-unit bargee'"
+    fi
+    echo "Installed $USER_BINARY as a user service. Check the setup with 'bargee doctor'."
+    have bargee || echo "Log in again, or add ${USER_BINARY%/*} to your PATH."
+    [ -e "/var/lib/systemd/linger/$(id -un)" ] \
+        || echo "To run it without a login, run 'sudo loginctl enable-linger $(id -un)'."
+}
+
+uninstall_for_user() {
+    [ ! -e "$USER_UNIT" ] || systemctl --user --quiet disable --now bargee.service
+    rm -f "$USER_UNIT" "$USER_BINARY" "$CONFIG_HOME/bargee/defaults.yaml"
+    systemctl --user daemon-reload
+    if [ -n "$PURGE" ]; then
+        # The directory also holds the CLI's logins to other devices.
+        rm -rf "$CONFIG_HOME/bargee/config.yaml" "$CONFIG_HOME/bargee/manifests.d" \
+            "$ENVIRONMENT_FILE"
+        rmdir "$CONFIG_HOME/bargee" 2>/dev/null || true
+        # Only root can delete a directory that belongs to one of a container's users.
+        rm -rf "$DATA_HOME/bargee" || die "failed to delete $DATA_HOME/bargee: use sudo"
+        echo "Uninstalled bargee and deleted its configuration and $DATA_HOME/bargee."
+    else
+        echo "Uninstalled bargee. Kept $CONFIG_HOME/bargee and the data directory."
+    fi
+    echo "Its containers were not removed. List them with: docker ps --filter label=bargee.uid"
+}
+
 parse_arguments "$@"
-[ -n "$ROOT" ] || [ "$(id -u)" = 0 ] || die "run as root or with sudo, or pass --root DIR"
-[ -z "$ROOT" ] || check_root
-if grep -qsx /usr/bin/bargee "$ROOT/var/lib/dpkg/info/bargee.list"; then
-    die "bargee is installed as a Debian package: use apt to upgrade or remove it"
+if [ "$ACTION" = install ]; then
+    # shellcheck source=scripts/service/functions.sh
+    . "$HERE/service/functions.sh"
+fi
+if [ -n "$FOR_USER" ]; then
+    select_user_paths
+else
+    [ -n "$ROOT" ] || [ "$(id -u)" = 0 ] || die "run as root, or pass --user or --root DIR"
+    [ -z "$ROOT" ] || check_root
+    if grep -qsx /usr/bin/bargee "$ROOT/var/lib/dpkg/info/bargee.list"; then
+        die "bargee is installed as a Debian package: use apt to upgrade or remove it"
+    fi
 fi
 if [ "$ACTION" = uninstall ]; then
-    uninstall
+    if [ -n "$FOR_USER" ]; then uninstall_for_user; else uninstall; fi
     exit 0
 fi
-# shellcheck source=scripts/service/functions.sh
-. "$HERE/service/functions.sh"
 find_binary
 [ -s "$BINARY" ] || die "$BINARY is missing or empty"
 verify_checksum
+if [ -n "$FOR_USER" ]; then
+    install_for_user
+    exit 0
+fi
 [ -n "$INIT" ] || INIT=$(detect_init)
 install_files
 enable_service

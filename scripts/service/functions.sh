@@ -1,6 +1,10 @@
 # shellcheck shell=sh
 # Functions that install.sh and the Debian package use to query and upgrade the agent.
 
+# `install.sh --user` changes these.
+ENVIRONMENT_FILE=/etc/default/bargee
+RUN_DIR=/run
+
 # Converts a file in the syntax of systemd's EnvironmentFile= to shell code. systemd expands nothing,
 # ignores lines that are not assignments, and reads an unquoted value up to the end of the line.
 environment_file_to_shell() {
@@ -43,13 +47,13 @@ environment_file_to_shell() {
         }'
 }
 
-# Prints /etc/default/bargee as shell code. The init systems other than systemd source it.
+# Prints the environment file as shell code. The init systems other than systemd source it.
 service_variables() {
-    [ -r /etc/default/bargee ] || return 0
+    [ -r "$ENVIRONMENT_FILE" ] || return 0
     if [ -d /run/systemd/system ]; then
-        environment_file_to_shell </etc/default/bargee
+        environment_file_to_shell <"$ENVIRONMENT_FILE"
     else
-        cat /etc/default/bargee
+        cat "$ENVIRONMENT_FILE"
     fi
 }
 
@@ -69,10 +73,10 @@ running_engine() {
 
 # Makes the agent ignore `shutdown.policy` until this script ends, for at most five minutes.
 mark_upgrade() {
-    mkdir -p /run
-    rm -f /run/bargee-upgrade
-    touch /run/bargee-upgrade
-    trap 'rm -f /run/bargee-upgrade' EXIT
+    mkdir -p "$RUN_DIR"
+    rm -f "$RUN_DIR/bargee-upgrade"
+    touch "$RUN_DIR/bargee-upgrade"
+    trap 'rm -f "$RUN_DIR/bargee-upgrade"' EXIT
     # Keep the marker after an interruption, because systemd finishes a restart that is queued.
     trap 'trap - EXIT; exit 1' HUP INT TERM
 }
