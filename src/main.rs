@@ -50,7 +50,7 @@ fn run_command() -> Outcome {
         stdin_is_terminal: io::stdin().is_terminal(),
         stdout_width: stdout_size.map(|(columns, _)| columns),
         stderr_is_terminal: io::stderr().is_terminal(),
-        env: all_variables().collect(),
+        env: environment().collect(),
         clock: &SystemClock,
         load_config: &load_config,
         check_config: &check_config,
@@ -60,14 +60,9 @@ fn run_command() -> Outcome {
 
 /// Returns all environment variables. Invalid UTF-8 is converted lossily, and is rejected later by
 /// the settings where it matters.
-fn all_variables() -> impl Iterator<Item = (String, String)> {
+fn environment() -> impl Iterator<Item = (String, String)> {
     let text = |text: OsString| text.to_string_lossy().into_owned();
     env::vars_os().map(move |(name, value)| (text(name), text(value)))
-}
-
-/// Returns the `BARGEE_` environment variables.
-fn environment() -> impl Iterator<Item = (String, String)> {
-    all_variables().filter(|(name, _)| name.starts_with("BARGEE_"))
 }
 
 fn load_config(file: Option<&Path>) -> Result<LoadedConfig, Vec<String>> {

@@ -8,9 +8,6 @@ use crate::domain::spec::WorkloadManifest;
 use crate::domain::spec::trust::TrustRule;
 use crate::os::links::RemoteMounts;
 
-/// The file from which the service scripts read the agent's environment.
-const SERVICE_ENVIRONMENT_FILE: &str = "/etc/default/bargee";
-
 /// The subdirectories of the data directory that hold the agent's state, not a container's data.
 const STATE_DIRECTORIES: [&str; 10] = [
     "audit",
@@ -45,7 +42,7 @@ impl OwnFiles {
         let (data_dir, manifests_dir) = (data_dir.value.clone(), manifests_dir.value.clone());
         let mut paths = vec![
             ("configuration file", config.file.clone()),
-            ("environment file", SERVICE_ENVIRONMENT_FILE.into()),
+            ("environment file", config.paths.environment_file()),
             ("manifests directory", manifests_dir.clone()),
             ("data directory", data_dir.clone()),
             ("api.tokenFile", access.token_file.value.clone()),

@@ -8,6 +8,7 @@ use super::contexts::{Contexts, LOCAL, SavedContext};
 use super::error::{CliError, Exit};
 use super::io::{Io, LoadedConfig};
 use super::output::Format;
+use crate::config::Paths;
 use crate::domain::cluster::api_token;
 use crate::domain::time::Millis;
 use crate::limits::{PEM_FILE_BYTES, TOKEN_FILE_BYTES};
@@ -15,13 +16,11 @@ use crate::os::http::remote::{Remote, RemoteUrl};
 use crate::os::open;
 use crate::os::tls::ClientOptions;
 
-const DEFAULT_SOCKET: &str = "/run/bargee/bargee.sock";
-
 #[derive(clap::Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct GlobalArgs {
     /// Agent socket [default: $BARGEE_API_SOCKET, then the config file, then
-    /// /run/bargee/bargee.sock]
+    /// bargee/bargee.sock in /run or $XDG_RUNTIME_DIR]
     #[arg(long, global = true, value_name = "PATH")]
     pub(crate) socket: Option<String>,
     /// Agent that 'bargee login' has saved, or 'local' [default: $BARGEE_CONTEXT, then the current
@@ -37,7 +36,7 @@ pub(crate) struct GlobalArgs {
     /// Additional CA certificates to trust for --host [default: $BARGEE_CA_FILE]
     #[arg(long, global = true, value_name = "FILE")]
     ca_file: Option<PathBuf>,
-    /// Config file [default: /etc/bargee/config.yaml]
+    /// Config file [default: config.yaml in /etc/bargee or ~/.config/bargee]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// Output format, for commands that print data
@@ -134,8 +133,9 @@ impl GlobalArgs {
             Ok(config) => config.socket,
             Err(errors) => {
                 let error = errors.first().map_or("", String::as_str);
-                io.warn(&format!("{error}; trying {DEFAULT_SOCKET}"));
-                DEFAULT_SOCKET.into()
+                let socket = Paths::detect(&io.env).api_socket();
+                io.warn(&format!("{error}; trying {}", socket.display()));
+                socket
             }
         }
     }

@@ -41,6 +41,7 @@ use self::context::Context;
 use self::error::Result;
 use self::global::GlobalArgs;
 use self::style::Color;
+use crate::os::user_dirs::RUNTIME_DIRS;
 
 /// The next step for `main` after [`run`] returns.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -113,6 +114,9 @@ fn troubleshooting_hint(global: &GlobalArgs, io: &Io) -> String {
     let log_file = config.settings.iter().find(|setting| setting.key == "log.file");
     match log_file {
         Some(Setting { value, .. }) if value.starts_with('/') => format!("see {value} for logs"),
+        _ if config.socket.starts_with(RUNTIME_DIRS) => {
+            "see `journalctl --user-unit bargee` for logs".to_owned()
+        }
         _ => "see `journalctl -u bargee` for logs".to_owned(),
     }
 }

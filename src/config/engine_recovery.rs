@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::values::NONE;
-use super::{ConfigBuilder, DEFAULT_SOCKETS, INSTALLER_DEFAULTS_PATH, Origin, Setting};
+use super::{ConfigBuilder, Origin, Setting};
 use crate::limits::ENGINE_RECOVERY_INTERVAL_MS;
 use crate::util::duration;
 use crate::util::text::must_be;
@@ -23,14 +23,21 @@ pub struct EngineRecoveryConfig {
 
 impl ConfigBuilder {
     pub(super) fn engine_recovery(&mut self, sockets: &[PathBuf]) -> EngineRecoveryConfig {
-        // The installers' command restarts the system's Docker, so it must not run for another one.
-        let standard = [DEFAULT_SOCKETS[0], "/run/docker.sock"].map(Path::new);
-        if !sockets.iter().any(|socket| standard.contains(&socket.as_path()))
+        // The installers' command restarts the standard Docker, so it must not run for another one.
+        let standard = self.paths.docker_socket();
+        // /var/run is a symlink to /run.
+        let is_standard = |socket: &PathBuf| {
+            *socket == standard
+                || socket
+                    .strip_prefix("/var")
+                    .is_ok_and(|rest| Path::new("/").join(rest) == standard)
+        };
+        if !sockets.iter().any(is_standard)
             && let Some(values) = self.values.get_mut(COMMAND_KEY)
         {
-            let installer = Path::new(INSTALLER_DEFAULTS_PATH);
+            let installer = self.paths.installer_defaults();
             values.retain(
-                |(_, origin)| !matches!(origin, Origin::File(path, _) if path == installer),
+                |(_, origin)| !matches!(origin, Origin::File(path, _) if *path == installer),
             );
         }
         let default_ms = ENGINE_RECOVERY_INTERVAL_MS;

@@ -32,6 +32,7 @@ mod cluster;
 mod engine_recovery;
 mod images;
 mod keys;
+mod paths;
 mod policy;
 mod telemetry;
 mod trust;
@@ -46,6 +47,8 @@ use keys::{
     ALERTS, API, CLUSTER, CONTROLLER, ENGINE_RECOVERY, IMAGE_GC, IMAGES, KEYS, Key, LOG, POLICY,
     ROOT, SHUTDOWN,
 };
+pub use paths::Paths;
+pub(crate) use paths::SYSTEM_SOCKETS;
 pub use policy::PolicyConfig;
 pub use telemetry::TelemetryConfig;
 use values::{STDERR, or_none};
@@ -53,19 +56,9 @@ use values::{STDERR, or_none};
 #[cfg(test)]
 mod tests;
 
-/// The configuration file that is read unless another one is specified.
-const DEFAULT_PATH: &str = "/etc/bargee/config.yaml";
-
 /// The key of the command that reboots the device, which the configuration file may give as a list.
 const REBOOT_COMMAND_KEY: &str = "controller.rebootCommand";
 const LOCAL_API_PORT_KEY: &str = "controller.localApiPort";
-
-/// The file with the settings that the installers choose. The configuration file overrides it.
-const INSTALLER_DEFAULTS_PATH: &str = "/etc/bargee/defaults.yaml";
-
-/// The default sockets of Docker, Podman and containerd, in that order.
-pub(crate) const DEFAULT_SOCKETS: [&str; 3] =
-    ["/var/run/docker.sock", "/run/podman/podman.sock", "/run/containerd/containerd.sock"];
 
 /// The unparsed configuration flags of `bargee agent`. The comments on the fields are help text.
 #[derive(Clone, PartialEq, Eq, Debug, Default, clap::Args)]
@@ -79,10 +72,11 @@ pub struct Flags {
     /// Engine socket, or a comma-separated list for 'auto' [default: the standard locations]
     #[arg(long, value_name = "URL")]
     pub engine_url: Option<String>,
-    /// Directory for the agent's state [default: /var/lib/bargee]
+    /// Directory for the agent's state [default: /var/lib/bargee, or ~/.local/share/bargee]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<String>,
-    /// Directory of manifests to keep in sync [default: /etc/bargee/manifests.d]
+    /// Directory of manifests to keep in sync [default: manifests.d in /etc/bargee or
+    /// ~/.config/bargee]
     #[arg(long, value_name = "DIR")]
     pub manifests_dir: Option<String>,
     /// Maximum number of concurrent engine operations [default: 4]
@@ -110,6 +104,8 @@ pub struct Flags {
 pub struct Config {
     /// The configuration file, which need not exist.
     pub file: PathBuf,
+    /// The paths that the defaults come from.
+    pub paths: Paths,
     /// The name of this node. Defaults to the host name.
     pub node: Setting<String>,
     /// The container engine to use, or `Auto` to detect it.
@@ -223,9 +219,11 @@ impl EngineSetting {
     }
 
     /// Returns the container engine sockets to probe when the `engineUrl` setting is absent.
-    fn default_sockets(self) -> Vec<PathBuf> {
-        let [docker, podman, containerd] = DEFAULT_SOCKETS.map(PathBuf::from);
+    fn default_sockets(self, paths: &Paths) -> Vec<PathBuf> {
+        let [docker, podman, containerd] = paths.engine_sockets();
         match self {
+            // bargee supports containerd only as root.
+            Self::Auto if *paths != Paths::System => vec![docker, podman],
             Self::Auto => vec![docker, podman, containerd],
             Self::Docker => vec![docker],
             Self::Podman => vec![podman],
@@ -339,7 +337,8 @@ impl Config {
 pub type ConfigLoader = Arc<dyn Fn() -> Result<(Config, Vec<String>), Vec<String>> + Send + Sync>;
 
 /// Loads the configuration and returns it with any warnings. Reads `file` if given, and otherwise
-/// the installer's defaults and `/etc/bargee/config.yaml`, as far as this user may read them.
+/// the installer's defaults and `config.yaml` in the default [`Paths`], as far as this user may
+/// read them.
 ///
 /// # Errors
 /// One message per problem, each naming the file and line, variable or flag.
@@ -348,14 +347,16 @@ pub fn load(
     environment: impl Iterator<Item = (String, String)>,
     flags: &Flags,
 ) -> Result<(Config, Vec<String>), Vec<String>> {
-    let mut builder = ConfigBuilder::default();
-    let defaults = Path::new(INSTALLER_DEFAULTS_PATH);
+    let environment: Vec<_> = environment.collect();
+    let paths = Paths::detect(&environment);
+    let (defaults, default_file) = (paths.installer_defaults(), paths.config_file());
+    let mut builder = ConfigBuilder { paths, ..ConfigBuilder::default() };
     // If the directory is not readable, the warning about the configuration file is enough.
     if file.is_none() && defaults.exists() {
-        builder.add_file(defaults, false);
+        builder.add_file(&defaults, false);
     }
-    builder.add_file(file.unwrap_or(Path::new(DEFAULT_PATH)), file.is_some());
-    builder.add_environment(environment);
+    builder.add_file(file.unwrap_or(&default_file), file.is_some());
+    builder.add_environment(environment.into_iter());
     builder.add_flags(flags);
     builder.build(nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok()))
 }
@@ -364,6 +365,7 @@ pub fn load(
 /// highest precedence comes last.
 #[derive(Default)]
 struct ConfigBuilder {
+    paths: Paths,
     file: Option<PathBuf>,
     values: BTreeMap<&'static str, Vec<(String, Origin)>>,
     errors: Vec<String>,
@@ -484,18 +486,19 @@ impl ConfigBuilder {
     }
 
     fn build(mut self, host_name: Option<String>) -> Result<(Config, Vec<String>), Vec<String>> {
-        let manifests_dir = PathBuf::from("/etc/bargee/manifests.d");
-        let api_socket = PathBuf::from("/run/bargee/bargee.sock");
+        let paths = self.paths.clone();
+        let (manifests_dir, api_socket) = (paths.manifests_dir(), paths.api_socket());
         let node = self.resolve("node", String::new(), values::node);
         let engine = self.resolve("engine", EngineSetting::Auto, values::engine);
         let sockets =
-            self.resolve("engineUrl", engine.value.default_sockets(), values::engine_urls);
-        let data_dir = self.resolve("dataDir", "/var/lib/bargee".into(), values::absolute_path);
+            self.resolve("engineUrl", engine.value.default_sockets(&paths), values::engine_urls);
+        let data_dir = self.resolve("dataDir", paths.data_dir(), values::absolute_path);
         let policy = ShutdownPolicy::LeaveRunning;
         let (image_gc_high_percent, image_gc_low_percent) = self.image_gc_thresholds();
         let access = self.access(&data_dir.value);
         let mut config = Config {
-            file: self.file.take().unwrap_or_else(|| DEFAULT_PATH.into()),
+            file: self.file.take().unwrap_or_else(|| paths.config_file()),
+            paths,
             node,
             engine,
             engine_recovery: self.engine_recovery(&sockets.value),

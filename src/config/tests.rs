@@ -2,6 +2,9 @@
 
 use super::*;
 
+const DEFAULT_PATH: &str = "/etc/bargee/config.yaml";
+const INSTALLER_DEFAULTS_PATH: &str = "/etc/bargee/defaults.yaml";
+
 /// Loads a configuration from the given file contents, environment variables and flags, with the
 /// host name `board`.
 fn load_from(

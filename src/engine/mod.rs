@@ -480,10 +480,10 @@ impl Engine {
         trust: Trust<'_>,
     ) -> EngineResult<Option<TrustFile>> {
         match self {
-            Self::Docker(docker) => Ok(match docker.kind() {
-                EngineKind::Podman => trust::certificate_file(trust::PODMAN_CERT_DIRS, host, trust),
-                _ => trust::certificate_file(trust::DOCKER_CERT_DIRS, host, trust),
-            }),
+            Self::Docker(docker) => {
+                let roots = trust::certificate_dirs(docker.kind(), docker.socket());
+                Ok(trust::certificate_file(&roots, host, trust))
+            }
             Self::Containerd(containerd) => containerd.trust_file(host, trust).map(Some),
         }
     }

@@ -3,11 +3,16 @@
 
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use nix::unistd::geteuid;
+
+use crate::domain::ids::EngineKind;
 use crate::domain::runtime::{EngineError, EngineResult, PullErrorReason};
 use crate::domain::spec::image_ref::DOCKER_HUB;
+use crate::os::user_dirs::UserDirs;
 
 /// Timeout for connecting to an insecure registry, and again for finding out whether it supports
 /// TLS.
@@ -42,19 +47,31 @@ pub const HOSTS_FILE: &str = "hosts.toml";
 /// in a registry's directory, so certificates installed by others can stay.
 const CA_FILE: &str = "bargee.crt";
 
-/// The directory in which Docker looks for registry certificates.
-pub(super) const DOCKER_CERT_DIRS: &[&str] = &["/etc/docker/certs.d"];
-
-/// The directories in which Podman looks for registry certificates, in order of precedence.
-pub(super) const PODMAN_CERT_DIRS: &[&str] = &["/etc/containers/certs.d", "/etc/docker/certs.d"];
+/// Returns the directories in which the Docker or Podman on `socket` looks for registry
+/// certificates, in order of precedence.
+pub(super) fn certificate_dirs(kind: EngineKind, socket: &Path) -> Vec<PathBuf> {
+    let is_own = |_: &UserDirs| socket.metadata().is_ok_and(|it| it.uid() == geteuid().as_raw());
+    match (kind, UserDirs::of_process().filter(is_own)) {
+        // Podman ignores XDG_CONFIG_HOME here.
+        (EngineKind::Podman, Some(user)) => vec![user.home.join(".config/containers/certs.d")],
+        (EngineKind::Podman, None) => {
+            vec!["/etc/containers/certs.d".into(), "/etc/docker/certs.d".into()]
+        }
+        (_, Some(user)) => vec![user.config.join("docker/certs.d")],
+        (_, None) => vec!["/etc/docker/certs.d".into()],
+    }
+}
 
 /// Returns the CA certificate file for Docker or Podman, which search the directories in `roots`.
 /// Returns `None` for an insecure registry, which is set per pull or in configuration that bargee
 /// does not manage.
-pub(super) fn certificate_file(roots: &[&str], host: &str, trust: Trust<'_>) -> Option<TrustFile> {
+pub(super) fn certificate_file(
+    roots: &[PathBuf],
+    host: &str,
+    trust: Trust<'_>,
+) -> Option<TrustFile> {
     let Trust::Ca(text) = trust else { return None };
-    let roots = roots.iter().map(PathBuf::from).collect::<Vec<_>>();
-    let path = registry_dir(&roots, &[host]).join(CA_FILE);
+    let path = registry_dir(roots, &[host]).join(CA_FILE);
     Some(TrustFile { path, text: format!("{text}\n"), overridden_by: None })
 }
 
@@ -176,8 +193,7 @@ mod tests {
     #[test]
     fn certificate_goes_in_directory_that_engine_reads() {
         let home = tempfile::tempdir().unwrap();
-        let roots = ["a", "b"].map(|name| home.path().join(name).display().to_string());
-        let roots: Vec<&str> = roots.iter().map(String::as_str).collect();
+        let roots = ["a", "b"].map(|name| home.path().join(name));
         let file = || certificate_file(&roots, "r:5000", CA).unwrap();
         assert_eq!(file().path, home.path().join("a/r:5000/bargee.crt"));
         // If only the second of the engine's `certs.d` directories has a subdirectory for the

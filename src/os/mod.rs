@@ -39,6 +39,7 @@ pub mod thread;
 pub mod tls;
 pub(crate) mod umask;
 pub(crate) mod unix_socket;
+pub mod user_dirs;
 pub(crate) mod user_namespace;
 pub(crate) mod writable_mounts;
 pub(crate) mod write_watch;

@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-use crate::config::{Config, DEFAULT_SOCKETS, Origin};
+use crate::config::{Config, Origin, SYSTEM_SOCKETS};
 use crate::domain::ids::{EngineKind, StoreId};
 use crate::domain::runtime::detect::select_engine;
 use crate::domain::runtime::{
@@ -125,7 +125,10 @@ impl EngineDetector {
 
     fn probe_candidate(&self, socket: &Path, default_engine: Option<EngineKind>) -> Candidate {
         let found = self.identify_engine(socket, default_engine).map_err(|error| error.message);
-        let expected = default_engine.is_none_or(|kind| socket.exists() || is_installed(kind));
+        // That an engine is installed does not mean that this user has set it up rootless.
+        let is_system = SYSTEM_SOCKETS.map(Path::new).contains(&socket);
+        let expected =
+            default_engine.is_none_or(|kind| socket.exists() || is_system && is_installed(kind));
         Candidate { socket: socket.display().to_string(), default_engine, expected, found }
     }
 
@@ -183,7 +186,7 @@ fn candidate_sockets(
     config: &Config,
     known_kind: Option<EngineKind>,
 ) -> Vec<(PathBuf, Option<EngineKind>)> {
-    let defaults = DEFAULT_SOCKETS.map(PathBuf::from).into_iter().zip(EngineKind::ALL.map(Some));
+    let defaults = config.paths.engine_sockets().into_iter().zip(EngineKind::ALL.map(Some));
     let (sockets, configured_kind) = (&config.engine_sockets, configured_engine(config));
     let is_default = sockets.origin == Origin::Default;
     // If the engine in use differs from the configured engine, the agent is migrating between them.
@@ -191,11 +194,11 @@ fn candidate_sockets(
     // socket.
     let previous_kind =
         known_kind.filter(|_| configured_kind.is_some() && configured_kind != known_kind);
-    let should_probe = |kind: Option<EngineKind>| match previous_kind {
+    let should_probe = |socket: &PathBuf, kind: Option<EngineKind>| match previous_kind {
         Some(_) => kind == previous_kind && sockets.value.len() == 1,
-        None => is_default && (configured_kind.is_none() || kind == configured_kind),
+        None => is_default && sockets.value.contains(socket),
     };
-    let defaults = defaults.filter(|(_, kind)| should_probe(*kind));
+    let defaults = defaults.filter(|(socket, kind)| should_probe(socket, *kind));
     let named = sockets.value.iter().filter(|_| !is_default).map(|socket| (socket.clone(), None));
     named.chain(defaults).collect()
 }

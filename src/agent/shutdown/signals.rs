@@ -17,8 +17,6 @@ use crate::limits;
 use crate::os::clock;
 use crate::os::service_manager::ServiceManager;
 
-/// An empty file that `scripts/service/functions.sh` creates while it restarts the agent.
-const UPGRADE_MARKER: &str = "/run/bargee-upgrade";
 /// How long the upgrade marker is valid. An interrupted installer leaves the marker behind, and the
 /// init system may still carry out the restart that it requested.
 const UPGRADE_MARKER_VALID_SECONDS: u64 = 300;
@@ -43,9 +41,9 @@ pub fn override_if_signaled(exit_reason: ExitReason, signals: &Receiver<i32>) ->
 }
 
 /// Returns true if an installer has recently announced that it is restarting the agent.
-fn is_upgrading() -> bool {
+fn is_upgrading(config: &Config) -> bool {
     let now = i64::try_from(clock::wall_ms() / 1_000).unwrap_or(i64::MAX);
-    fs::metadata(UPGRADE_MARKER)
+    fs::metadata(config.paths.upgrade_marker())
         .is_ok_and(|marker| marker.mtime().abs_diff(now) < UPGRADE_MARKER_VALID_SECONDS)
 }
 
@@ -101,7 +99,7 @@ impl ShutdownSignals<'_> {
         self.service_manager.notify_stopping();
         if !config.cluster.runs_workloads() {
             log::info!("received signal {signal}; shutting down");
-        } else if is_upgrading() {
+        } else if is_upgrading(config) {
             log::info!("received signal {signal} during an upgrade; leaving workloads running");
         } else if config.shutdown_policy.value == ShutdownPolicy::Drain {
             log::info!("received signal {signal}; stopping workloads, then shutting down");

@@ -9,8 +9,8 @@ use crate::api::wire::{ErrorDetail, NameMatch, RecoveryProgress, RejectedMicrose
 use crate::cli::error::{CliError, Exit};
 use crate::os::http::remote::RemoteUrl;
 use crate::os::tls;
+use crate::os::user_dirs::RUNTIME_DIRS;
 
-const START_HINT: &str = "start the agent with `systemctl start bargee` or `bargee agent`";
 const CA_HINT: &str = "pass the CA of the agent's certificate with --ca-file; with \
      api.clusterTls, use a named token that was created since the last `cluster rotate-ca`";
 const REMOTE_HINT: &str = "check that the agent is running with api.listen set, and that the URL \
@@ -65,15 +65,18 @@ impl ApiError {
     pub(super) fn connection(address: &Address, error: &ureq::Error) -> Self {
         let connect = format!("failed to connect to the agent at {address}");
         let unreachable = |message: String| CliError::new(Exit::Unreachable, message);
+        let is_user = matches!(address, Address::Socket(path) if path.starts_with(RUNTIME_DIRS));
+        let systemctl = if is_user { "systemctl --user" } else { "systemctl" };
+        let start = format!("start the agent with `{systemctl} start bargee` or `bargee agent`");
         Self::NoResponse(match io_error_kind(error) {
             _ if matches!(address, Address::Remote(_)) => {
                 unreachable(format!("no response from the agent at {address}: {error}"))
                     .with_hint(REMOTE_HINT)
             }
             Some(ErrorKind::NotFound) => unreachable(format!("{connect}: no such socket"))
-                .with_hint(format!("{START_HINT}, or pass --socket")),
+                .with_hint(format!("{start}, or pass --socket")),
             Some(ErrorKind::ConnectionRefused) => {
-                unreachable(format!("{connect}: connection refused")).with_hint(START_HINT)
+                unreachable(format!("{connect}: connection refused")).with_hint(start)
             }
             Some(ErrorKind::PermissionDenied) => {
                 CliError::new(Exit::PermissionDenied, format!("{connect}: permission denied"))
@@ -84,7 +87,7 @@ impl ApiError {
                     .with_hint("the agent may be blocked on disk I/O")
             }
             _ => unreachable(format!("lost the connection to the agent at {address}: {error}"))
-                .with_hint(format!("if it has exited, {START_HINT}")),
+                .with_hint(format!("if it has exited, {start}")),
         })
     }
 }

@@ -123,6 +123,10 @@ impl Docker {
         self.transport.flavor.kind()
     }
 
+    pub(super) fn socket(&self) -> &Path {
+        &self.transport.socket
+    }
+
     fn is_podman(&self) -> bool {
         self.transport.flavor == Flavor::Podman
     }

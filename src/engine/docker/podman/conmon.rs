@@ -78,7 +78,8 @@ struct Supervisor {
 
 impl Supervisor {
     fn find(container: &ContainerId, pid: u32) -> Option<Self> {
-        let parent = parent_pid(pid)?;
+        // A rootless container can only be entered from Podman's user namespace.
+        let parent = parent_pid(pid).filter(|_| nix::unistd::geteuid().is_root())?;
         // An exec command that the agent starts through conmon inherits the agent's capability
         // limits and seccomp filter. Proceed only if Podman's own conmon process for the container
         // has the same restrictions.
