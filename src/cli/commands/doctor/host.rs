@@ -26,7 +26,7 @@ const CONTROLLERS: [(&str, &str); 4] = [
 ];
 
 /// Checks that a container engine listens on one of `sockets`.
-pub(super) fn engine_sockets(sockets: &[PathBuf]) -> Check {
+pub(super) fn engine_sockets(sockets: &[PathBuf], remedy: &str) -> Check {
     let mut denied = None;
     for path in sockets {
         let socket = path.display();
@@ -46,35 +46,41 @@ pub(super) fn engine_sockets(sockets: &[PathBuf]) -> Check {
         None => {
             let urls = sockets.iter().map(|socket| format!("unix://{}", socket.display()));
             let urls = urls.collect::<Vec<_>>().join(", ");
-            Check::error("engine", format!("no container engine listens on {urls}"), ENGINE_REMEDY)
+            Check::error("engine", format!("no container engine listens on {urls}"), remedy)
         }
     }
 }
 
 /// Checks that the kernel has the cgroup controllers for resource limits.
-pub(super) fn cgroups(version: cgroup::Version, enabled: &[String]) -> Check {
+pub(super) fn host_cgroups() -> Check {
+    cgroups(cgroup::Version::of_host(), &cgroup::controllers())
+}
+
+fn cgroups(version: cgroup::Version, enabled: &[String]) -> Check {
     if enabled.is_empty() {
         let remedy = "mount them with `mount -t cgroup2 none /sys/fs/cgroup`";
         return Check::error("cgroups", "no cgroup controllers are available", remedy);
     }
-    let is_missing = |(name, _): &(&str, &str)| !enabled.iter().any(|one| one == name);
-    let (missing, fields): (Vec<_>, Vec<_>) = CONTROLLERS.into_iter().filter(is_missing).unzip();
-    if missing.is_empty() {
+    let Some((missing, problem)) = missing_controllers(enabled) else {
         let version = if version == cgroup::Version::V1 { "v1" } else { "v2" };
         return Check::ok("cgroups", format!("{version}, all resource limits are supported"));
-    }
-    let message = format!(
-        "missing cgroup controllers: {}; {} will not work",
-        missing.join(", "),
-        fields.join(", ")
-    );
+    };
     let options: Vec<_> = missing.iter().map(|name| format!("cgroup_enable={name}")).collect();
     let remedy = format!(
         "on a Raspberry Pi, add `{}` to /boot/firmware/cmdline.txt and reboot; otherwise use a \
          kernel that has them",
         options.join(" ")
     );
-    Check::warning("cgroups", message, remedy)
+    Check::warning("cgroups", format!("missing cgroup controllers: {problem}"), remedy)
+}
+
+/// Returns the controllers that are not `enabled`, if any, and a text that names them and the
+/// fields that need them.
+pub(super) fn missing_controllers(enabled: &[String]) -> Option<(Vec<&'static str>, String)> {
+    let is_missing = |(name, _): &(&str, &str)| !enabled.iter().any(|one| one == name);
+    let (missing, fields): (Vec<_>, Vec<_>) = CONTROLLERS.into_iter().filter(is_missing).unzip();
+    let problem = format!("{}; {} will not work", missing.join(", "), fields.join(", "));
+    (!missing.is_empty()).then_some((missing, problem))
 }
 
 /// Checks the file system of the agent's data directory.
@@ -141,10 +147,10 @@ mod tests {
         let socket = directory.path().join("engine.sock");
         let sockets = ["/nonexistent.sock".into(), socket.clone()];
         let listener = UnixListener::bind(&socket).unwrap();
-        assert_eq!(engine_sockets(&sockets).result, Ok);
+        assert_eq!(engine_sockets(&sockets, "").result, Ok);
         drop(listener);
         fs::remove_file(socket).unwrap();
-        assert_eq!(engine_sockets(&sockets).result, Error);
+        assert_eq!(engine_sockets(&sockets, "").result, Error);
     }
 
     #[test]

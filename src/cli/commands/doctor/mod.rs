@@ -3,6 +3,7 @@
 
 mod check;
 mod host;
+mod rootless;
 
 use std::path::Path;
 
@@ -14,8 +15,9 @@ use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::global::GlobalArgs;
 use crate::cli::io::Io;
 use crate::cli::style::Color;
+use crate::config::Paths;
 use crate::limits::DOCTOR_TIMEOUT_MS;
-use crate::os::{cgroup, disk, ffi};
+use crate::os::{disk, ffi};
 
 const HELP: &str = "\
 Checks the configuration, the agent, the container engine, cgroups, disk space, the clock, file \
@@ -35,12 +37,13 @@ impl Args {
         let mut cx = Context::new(client, global.format(), io);
         let status = cx.client.call::<Status>(Request::Get("/v1/system/status"));
         let status = status.map_err(CliError::from);
-        let mut checks = agent(&status);
+        let is_user = cx.client.is_local() && Paths::detect(&cx.io.env) != Paths::System;
+        let mut checks = agent(&status, is_user);
         if status.as_ref().is_ok_and(Status::runs_workloads) {
             checks.extend(polls(&cx));
         }
         if cx.client.is_local() {
-            checks.extend(device(global, &cx, status.is_ok()));
+            checks.extend(device(global, &cx, status.is_ok(), is_user));
         }
         let has_failed = checks.iter().any(|check| check.result == Severity::Error);
         print(&mut cx, checks)?;
@@ -49,7 +52,7 @@ impl Args {
 }
 
 /// Checks the agent, and the container engine and node conditions that it reports.
-fn agent(status: &Result<Status>) -> Vec<Check> {
+fn agent(status: &Result<Status>, is_user: bool) -> Vec<Check> {
     let status = match status {
         Ok(status) => status,
         Err(CliError { message, hint, .. }) => {
@@ -59,7 +62,7 @@ fn agent(status: &Result<Status>) -> Vec<Check> {
     };
     let mut checks = vec![Check::ok("agent", format!("version {} is running", status.version))];
     if status.runs_workloads() {
-        checks.push(engine(&status.engine));
+        checks.push(engine(&status.engine, is_user));
     }
     checks.extend(status.conditions.iter().map(|condition| {
         let remedy = format!("see {} in docs/reference/conditions.md", condition.kind);
@@ -68,7 +71,7 @@ fn agent(status: &Result<Status>) -> Vec<Check> {
     checks
 }
 
-fn engine(engine: &Engine) -> Check {
+fn engine(engine: &Engine, is_user: bool) -> Check {
     if engine.up {
         return Check::ok("engine", format!("{} {} is reachable", engine.name, engine.version));
     }
@@ -77,7 +80,12 @@ fn engine(engine: &Engine) -> Check {
         return Check::warning("engine", "the agent is still connecting to it", remedy);
     }
     let message = format!("the agent cannot reach the container engine: {}", engine.error);
-    Check::error("engine", message, host::ENGINE_REMEDY)
+    Check::error("engine", message, engine_remedy(is_user))
+}
+
+/// Returns the advice for an engine that is down. `is_user` is true for a user's own agent.
+fn engine_remedy(is_user: bool) -> &'static str {
+    if is_user { rootless::ENGINE_REMEDY } else { host::ENGINE_REMEDY }
 }
 
 /// Lists the workloads with `update.poll` that do not follow their tag.
@@ -105,7 +113,7 @@ fn polls(cx: &Context) -> Vec<Check> {
 }
 
 /// Checks the device on which the command runs.
-fn device(global: &GlobalArgs, cx: &Context, is_agent_up: bool) -> Vec<Check> {
+fn device(global: &GlobalArgs, cx: &Context, is_agent_up: bool, is_user: bool) -> Vec<Check> {
     let mut checks = Vec::new();
     let mut settings = Vec::new();
     match (cx.io.check_config)(global.config.as_deref()) {
@@ -116,7 +124,7 @@ fn device(global: &GlobalArgs, cx: &Context, is_agent_up: bool) -> Vec<Check> {
                 checks.push(Check::ok("config", "valid"));
             }
             if !is_agent_up && !config.engine_sockets.is_empty() {
-                checks.push(host::engine_sockets(&config.engine_sockets));
+                checks.push(host::engine_sockets(&config.engine_sockets, engine_remedy(is_user)));
             }
             settings.extend(config.settings.into_iter().map(|one| (one.key, one.value)));
         }
@@ -131,7 +139,11 @@ fn device(global: &GlobalArgs, cx: &Context, is_agent_up: bool) -> Vec<Check> {
         settings = active;
     }
     let setting = |key: &str| settings.iter().find(|(name, _)| name == key).map(|(_, value)| value);
-    checks.push(host::cgroups(cgroup::Version::of_host(), &cgroup::controllers()));
+    if is_user {
+        checks.extend(rootless::checks(setting("engineUrl").map_or("", String::as_str)));
+    } else {
+        checks.push(host::host_cgroups());
+    }
     if let Some(directory) = setting("dataDir") {
         // The data directory does not exist before the agent's first start, so fall back to its
         // parents.
