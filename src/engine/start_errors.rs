@@ -7,6 +7,8 @@ const HOST_FAULTS: &[&str] = &[
     "cannot assign requested address",
     "programming external connectivity",
     "cannot listen on the",
+    "privileged port",
+    "failed to bind port",
     "iptables",
     "custom device",
     "device driver",
@@ -25,6 +27,9 @@ pub(super) fn advice(message: &str) -> &'static str {
     if message.contains("select device driver \"cdi\"") {
         return "; CDI is disabled in Docker: set features.cdi to true in /etc/docker/daemon.json";
     }
+    if ["cgroup controller", ".max` for writing"].iter().any(|part| message.contains(part)) {
+        return "; a resource limit needs a cgroup controller that is missing: run `bargee doctor`";
+    }
     ""
 }
 
@@ -38,6 +43,7 @@ mod tests {
             ("listen tcp4 10.0.0.7:80: bind: cannot assign requested address", true),
             ("Bind for 0.0.0.0:80 failed: port is already allocated", true),
             ("error gathering device information while adding custom device \"/dev/x\"", true),
+            ("rootlessport cannot expose privileged port 80, you can add", true),
             ("error creating overlay mount to /var/lib/docker/overlay2/a/merged", false),
             ("unable to find user app: no matching entries in passwd file", false),
         ] {
