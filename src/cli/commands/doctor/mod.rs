@@ -21,7 +21,8 @@ use crate::os::{disk, ffi};
 
 const HELP: &str = "\
 Checks the configuration, the agent, the container engine, cgroups, disk space, the clock, file \
-permissions, the trust policy and polled tags. Changes nothing. Exits with 1 if a check fails; \
+permissions, the trust policy and polled tags, and for a user's agent what a rootless engine needs. \
+Changes nothing. Exits with 1 if a check fails; \
 warnings do not affect the exit code. With --host, only the agent, its engine and polled tags are \
 checked.";
 
