@@ -109,6 +109,8 @@ pub const SHUTDOWN_EXIT_MS: u64 = 5_000;
 pub const START_COMMIT_WAIT_MS: u64 = 2_000;
 /// The wall clock counts as having jumped if it drifts from the boot clock by this much.
 pub const CLOCK_JUMP_MS: u64 = 30_000;
+/// 2025-01-01 in Unix milliseconds. This predates bargee, so an earlier system time must be wrong.
+pub const EARLIEST_PLAUSIBLE_TIME_MS: u64 = 1_735_689_600_000;
 /// How long the agent waits before accepting that the container engine was replaced, when the
 /// engine has none of the agent's containers. The original containers may still reappear, for
 /// example if their disk is mounted late.

@@ -10,9 +10,6 @@ use nix::time::{ClockId, clock_gettime};
 use super::ffi;
 use crate::limits;
 
-/// 2025-01-01 in Unix milliseconds. This predates bargee, so an earlier system time must be wrong.
-pub const EARLIEST_PLAUSIBLE_TIME_MS: u64 = 1_735_689_600_000;
-
 /// Returns the milliseconds since boot, including time spent suspended. This clock cannot be set,
 /// so use it to measure durations.
 pub fn boot_ms() -> u64 {
@@ -49,7 +46,7 @@ pub fn wall_ms() -> u64 {
 /// device boots in 1970 or at the time of its last shutdown.
 pub fn is_wall_clock_set() -> bool {
     let now_ms = wall_ms();
-    now_ms >= EARLIEST_PLAUSIBLE_TIME_MS
+    now_ms >= limits::EARLIEST_PLAUSIBLE_TIME_MS
         && (ffi::is_clock_synchronized()
             || Path::new(limits::CLOCK_SET_FILE).exists()
             || hardware_clock_agrees(Path::new("/sys/class/rtc"), now_ms))

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use super::check::Check;
 use crate::cli::text;
+use crate::limits::EARLIEST_PLAUSIBLE_TIME_MS;
 use crate::limits::{DOCTOR_DISK_FULL_BYTES, DOCTOR_DISK_LOW_BYTES, DOCTOR_TIMEOUT_MS};
-use crate::os::clock::EARLIEST_PLAUSIBLE_TIME_MS;
 use crate::os::disk::Space;
 use crate::os::{cgroup, unix_socket};
 use crate::util::rfc3339::utc;
