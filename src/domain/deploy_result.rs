@@ -48,6 +48,8 @@ pub enum DeployReason {
     Ready,
     /// The generation's job has succeeded.
     Completed,
+    /// The next run of the scheduled job uses the generation.
+    Scheduled,
     /// The user has stopped the workload, so there is nothing to wait for.
     Stopped,
     /// The update failed, and the previous generation was restored.
@@ -81,7 +83,9 @@ impl DeployReason {
             | Self::WaitingForUptime
             | Self::Verifying
             | Self::WaitingForNode => DeployStatus::Progressing,
-            Self::Ready | Self::Completed | Self::Stopped => DeployStatus::Succeeded,
+            Self::Ready | Self::Completed | Self::Scheduled | Self::Stopped => {
+                DeployStatus::Succeeded
+            }
             Self::RolledBack
             | Self::UpdateFailed
             | Self::ContainerFailed
@@ -172,6 +176,9 @@ fn own_result(status: &WorkloadStatus, node: &NodeStatus, now: BootInstant) -> D
         Desired::Deleted => return DeployResult::removing(),
         Desired::Running => {}
     }
+    if status.cron.is_some() {
+        return scheduled_result(status);
+    }
     if let Some(failure) = failure(status) {
         return failure;
     }
@@ -183,6 +190,15 @@ fn own_result(status: &WorkloadStatus, node: &NodeStatus, now: BootInstant) -> D
         State::RunningOk if has_started && node.engine_up => running_result(status, now),
         _ => DeployResult::pending(),
     }
+}
+
+/// Returns the result for a scheduled job, which does not depend on its runs.
+fn scheduled_result(status: &WorkloadStatus) -> DeployResult {
+    if status.rollout.phase == RolloutPhase::Complete {
+        return DeployReason::Scheduled.because("");
+    }
+    let is_of_run = |result: &DeployResult| result.reason == DeployReason::ContainerFailed;
+    failure(status).filter(|result| !is_of_run(result)).unwrap_or_else(DeployResult::pending)
 }
 
 fn running_result(status: &WorkloadStatus, now: BootInstant) -> DeployResult {

@@ -10,7 +10,7 @@ use crate::domain::protocol::{Effect, Rejection};
 use crate::domain::runtime::PullErrorReason;
 use crate::domain::state::Cx;
 use crate::domain::status::{
-    PullPace, PullProgress, State, Task, TaskAction, TaskState, WorkloadStatus,
+    PullPace, PullProgress, State, StatusReason, Task, TaskAction, TaskState, WorkloadStatus,
 };
 use crate::domain::workload::Workload;
 use crate::limits;
@@ -231,6 +231,7 @@ fn task_outcome(
             workload.failed_update().map(|failed| (TaskState::Failed, failed.reason.clone()))
         }
         TaskAction::Rebuild if is_outdated || workload.is_verifying_rollout() => None,
+        TaskAction::Rebuild if matches!(status.reason, StatusReason::Scheduled { .. }) => done,
         TaskAction::Start | TaskAction::Restart | TaskAction::Rebuild => match status.state {
             State::RunningOk | State::SucceededOk if open.task.action == TaskAction::Rebuild => {
                 let note = workload.pull_fallback_error().map(|error| {

@@ -1,6 +1,6 @@
 //! Time types for the pure core. All durations and deadlines use the boot clock. The wall clock is
-//! only used for display, for update windows, and to work out how late a container's exit was
-//! observed.
+//! only used for display, for update windows and scheduled jobs, and to work out how late a
+//! container's exit was observed.
 //!
 //! The boot clock keeps counting during suspend and is not adjusted by NTP, so setting the date
 //! from 1970 to today does not move any deadline.

@@ -63,6 +63,7 @@ pub const CLUSTER_SPEC: Schema = Schema {
         "resources",
         "restart",
         "rerun",
+        "cron",
         "update",
         "stop",
         "healthCheck",
@@ -172,6 +173,9 @@ pub const UPDATE: Schema = Schema {
 pub const UPDATE_WINDOW: Schema =
     Schema { path: "spec.update.window", keys: &["days", "start", "end", "timeZone"] };
 
+/// The keys allowed under `spec.cron` in a workload manifest.
+pub const CRON: Schema = Schema { path: "spec.cron", keys: &["schedule", "timeZone"] };
+
 /// The keys allowed under `spec.stop` in a workload manifest.
 pub const STOP: Schema = Schema { path: "spec.stop", keys: &["signal", "grace"] };
 
@@ -266,6 +270,7 @@ pub const ALL: &[&Schema] = &[
     &ULIMIT,
     &RESOURCES,
     &RESTART,
+    &CRON,
     &UPDATE,
     &UPDATE_WINDOW,
     &STOP,

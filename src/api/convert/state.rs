@@ -71,6 +71,11 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
         Detail::Restarting { exit, .. } => exit_reason(exit).unwrap_or(Reason::Restarting),
         Detail::CrashLoop { restart: Some(_), .. } => Reason::CrashLoopBackOff,
         Detail::CrashLoop { restart: None, .. } => Reason::BackoffLimitExceeded,
+        Detail::Scheduled { last_run: Some(exit), .. } if !exit.succeeded() => {
+            exit_reason(exit).unwrap_or(Reason::Error)
+        }
+        Detail::Scheduled { next_run: Some(_), .. } => Reason::Scheduled,
+        Detail::Scheduled { next_run: None, .. } => Reason::WaitingForClock,
         Detail::Completed => Reason::Completed,
         Detail::Failed(exit) => exit_reason(exit).unwrap_or(Reason::Error),
         Detail::StopRequested

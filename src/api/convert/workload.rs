@@ -122,6 +122,7 @@ pub fn workload(
         memory_limit: status.container.limits.memory_bytes,
         exit_code: status.container.exit_code,
         last_exit: last_exit(status, context.role),
+        cron: cron(status),
         error_message: visible_text(&status.failures.message, context.role),
         last_error: visible_text(&status.failures.last_error, context.role),
         last_error_at: status.failures.last_error_at_ms,
@@ -172,6 +173,18 @@ pub(super) fn last_exit(status: &WorkloadStatus, role: Role) -> Option<wire::Las
         interrupted: exit.interrupted,
         is_last_error: error.as_deref() == Some(status.failures.last_error.full()),
         message: visible_text(&exit.description().into(), role),
+    })
+}
+
+pub(super) fn cron(status: &WorkloadStatus) -> Option<wire::Cron> {
+    let (spec, runs) = status.manifest.spec.cron.as_deref().zip(status.cron.as_deref())?;
+    let started_at_ns = runs.last_run.as_ref().and_then(|exit| exit.started_at_ns);
+    Some(wire::Cron {
+        schedule: spec.expression().to_owned(),
+        time_zone: spec.time_zone().to_owned(),
+        next_run_at: runs.next_run_ms.unwrap_or(0),
+        last_run_at: started_at_ns.map_or(0, |ns| ns.get() / 1_000_000),
+        last_run_succeeded: runs.last_run.as_ref().map(|exit| exit.succeeded()),
     })
 }
 

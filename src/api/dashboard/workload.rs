@@ -36,9 +36,11 @@ pub fn render(page: &WorkloadPage, viewer: Viewer) -> Markup {
         }
     };
     let is_wanted = workload.desired_state == DesiredState::Running;
+    let is_idle = matches!(workload.state, State::Stopped | State::Succeeded | State::Failed)
+        || workload.cron.is_some() && workload.state != State::Running;
     let actions = html! {
         @if viewer.is_admin() && workload.desired_state != DesiredState::Deleted {
-            @if !is_wanted || matches!(workload.state, State::Stopped | State::Succeeded | State::Failed) {
+            @if !is_wanted || is_idle {
                 (sections::start_button(&key, &api))
             }
             @if is_wanted { (sections::restart_and_stop_buttons(&key, &api, "The container")) }
@@ -96,7 +98,15 @@ fn details(workload: &Workload, viewer: Viewer) -> Markup {
             (message(workload.last_error_text())) " " span.muted { (ago(workload.last_error_at)) }
         }
     };
+    let cron = workload.cron.as_ref();
+    let last_run = html! {
+        @if let Some(cron) = cron.filter(|cron| cron.last_run_succeeded.is_some()) {
+            (cron.last_result()) " " span.muted { (ago(cron.last_run_at)) }
+        }
+    };
     facts(&[
+        ("Schedule", message(&cron.map(|cron| cron.describe()).unwrap_or_default())),
+        ("Last run", last_run),
         ("Started", ago(workload.started_at)),
         ("Restarts", html! { (workload.restart_count) }),
         ("Generation", html! { (workload.generation) }),

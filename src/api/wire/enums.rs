@@ -140,7 +140,7 @@ api_enum! {
     /// Why a deploy has its status. `docs/reference/api.md` explains each value.
     DeployReason from deploy_result::DeployReason {
         Pending, WaitingForHealth, WaitingForUptime, Verifying, WaitingForNode,
-        Ready, Completed, Stopped,
+        Ready, Completed, Scheduled, Stopped,
         RolledBack, UpdateFailed, ContainerFailed, SpecRejected, CatalogItemFailed,
         SecretMissing, DependencyBlocked, Removing, NotScheduled, RejectedByNode,
     }

@@ -76,6 +76,6 @@ pub use system::{
 pub use task::{Accepted, Task};
 pub use ui::{Login, LoginCode, Session};
 pub use workload::{
-    Dependency, DeployResult, FailedUpdate, LastExit, PullProgress, RejectedResize, Rollout,
+    Cron, Dependency, DeployResult, FailedUpdate, LastExit, PullProgress, RejectedResize, Rollout,
     Workload,
 };

@@ -2,14 +2,14 @@
 //! is derived from typed fields only, so every client can show the same words.
 
 use super::enums::{Health, Reason, State};
-use super::workload::{PullProgress, Workload};
+use super::workload::{Cron, PullProgress, Workload};
 use crate::domain::status::{self, RuntimeState};
 use crate::util::human;
 
 /// How a workload is doing, which decides the color of its status.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Severity {
-    /// The workload is running as desired.
+    /// The workload is running as desired, or waits for its next scheduled run.
     Ok,
     /// The workload was stopped on request, or has completed.
     Inactive,
@@ -83,6 +83,7 @@ impl Workload {
         let will_retry = self.failed_update.as_ref().is_some_and(|update| update.will_retry);
         let has_ended = matches!(self.state, State::Stopped | State::Succeeded)
             || self.state == State::Failed && self.runtime_state == RuntimeState::Failed;
+        let next_run_at = self.cron.as_ref().map_or(0, |cron| cron.next_run_at);
         match self.reason {
             _ if self.quiesced => "nothing until reconciliation resumes".to_owned(),
             Reason::RolledBack if will_retry => format!("the update is tried again {when}"),
@@ -91,6 +92,13 @@ impl Workload {
             }
             Reason::WaitingForUpdateWindow => {
                 format!("the update follows in its window, or now with {}", command("rebuild"))
+            }
+            Reason::WaitingForClock => {
+                format!("nothing until the clock is set or you run {}", command("start"))
+            }
+            reason if (has_ended || reason == Reason::Scheduled) && next_run_at > 0 => {
+                let wait = human::duration(next_run_at.saturating_sub(now_ms));
+                format!("the job runs in {wait}, or now with {}", command("start"))
             }
             reason if has_ended || reason == Reason::BackoffLimitExceeded => {
                 format!("nothing until you run {}", command("start"))
@@ -137,6 +145,7 @@ impl Workload {
             {
                 "Running (update pending)"
             }
+            Reason::WaitingForUpdateWindow if self.cron.is_some() => "Scheduled (update pending)",
             Reason::WaitingForUpdateWindow => "Completed (update pending)",
             _ if is_running && self.runtime_state == RuntimeState::Updating => "Updating",
             Reason::NotInspected => "Unknown",
@@ -168,6 +177,8 @@ impl Workload {
         match self.state {
             _ if self.is_status_unknown() => Severity::Progressing,
             State::Failed => Severity::Failing,
+            _ if reason == Reason::Scheduled => Severity::Ok,
+            _ if reason == Reason::WaitingForClock => Severity::Progressing,
             State::Pending if is_retrying => Severity::Failing,
             State::Stopped | State::Succeeded => Severity::Inactive,
             State::Running if reason == Reason::Running => match self.health {
@@ -206,6 +217,19 @@ impl Workload {
         } else {
             &self.error_message
         }
+    }
+}
+
+impl Cron {
+    /// Describes the schedule, such as `30 2 * * * (Europe/Oslo)`.
+    pub fn describe(&self) -> String {
+        format!("{} ({})", self.schedule, self.time_zone)
+    }
+
+    /// Returns the result of the last run in one word, or an empty string if there was none.
+    pub fn last_result(&self) -> &'static str {
+        self.last_run_succeeded
+            .map_or("", |succeeded| if succeeded { "succeeded" } else { "failed" })
     }
 }
 
@@ -296,6 +320,8 @@ fn is_failure(reason: Reason) -> bool {
         | VerifyingRollout
         | Restarting
         | Completed
+        | Scheduled
+        | WaitingForClock
         | Terminating
         | Stopped
         | Unknown => false,

@@ -129,6 +129,9 @@ pub struct Workload {
     /// How the container last exited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_exit: Option<LastExit>,
+    /// The schedule and the runs of a scheduled job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cron: Option<Cron>,
     /// The workload's current error. Always present in the JSON, and empty if there is no error.
     pub error_message: String,
     /// The most recent error, kept after the workload has recovered.
@@ -196,6 +199,26 @@ impl Workload {
             None => state,
         }
     }
+}
+
+/// The schedule and the runs of a scheduled job.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase", default)]
+pub struct Cron {
+    /// The cron expression, such as `30 2 * * *`.
+    pub schedule: String,
+    /// The IANA name of the schedule's time zone.
+    pub time_zone: String,
+    /// The next scheduled time. Omitted while the job is stopped or the device's clock is not set.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub next_run_at: u64,
+    /// When the last run that has ended started.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub last_run_at: u64,
+    /// Whether that run succeeded. Omitted until a run has ended.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_run_succeeded: Option<bool>,
 }
 
 /// How a workload's container last exited. Kept while the workload runs again.

@@ -114,6 +114,9 @@ fn status_fields(cx: &Context, workload: &Workload, scope_flag: &str) -> Vec<Fie
         Some(exit) if exit.is_last_error => String::new(),
         _ => join_nonempty(&[&workload.last_error, &ago(workload.last_error_at)], ", "),
     };
+    let cron = workload.cron.as_ref();
+    let last_run =
+        cron.map(|cron| join_nonempty(&[cron.last_result(), &ago(cron.last_run_at)], ", "));
     vec![
         line("Name", workload.key()),
         line("Node", node_of(workload)),
@@ -123,6 +126,8 @@ fn status_fields(cx: &Context, workload: &Workload, scope_flag: &str) -> Vec<Fie
         line("Status", workload.status_text()),
         ("Message", vec![workload.status_message(), pull]),
         line("Next", workload.next_step(cx.io.clock.wall_ms(), scope_flag)),
+        line("Schedule", cron.map(|cron| cron.describe()).unwrap_or_default()),
+        line("Last run", last_run.unwrap_or_default()),
         line("Started", ago(workload.started_at)),
         line("Restarts", workload.restart_count.to_string()),
         line("Last exit", last_exit.unwrap_or_default()),

@@ -21,6 +21,7 @@ const QUOTABLE_FIELDS: &[&str] = &[
     "application",
     "capAdd",
     "capDrop",
+    "cron",
     "dependsOn",
     "devices",
     "image",

@@ -224,6 +224,7 @@ impl RolloutWatch {
                 self.failure(&describe_failure(workload))
             }
             (_, DeployReason::Completed) => WaitState::Ready("succeeded"),
+            (_, DeployReason::Scheduled) => WaitState::Ready("scheduled"),
             (DeployStatus::Succeeded, _) => ready(workload),
             (_, DeployReason::Verifying) if self.wait_for == WaitFor::Running => ready(workload),
             _ if may_retry && workload.failed_update.is_some() => {

@@ -41,6 +41,8 @@ pub(crate) enum PendingChange {
     Abandon(Uid, Box<[Digest]>),
     /// Cancels the workload's removal, which is still waiting for its dependents.
     CancelRemoval(Uid),
+    /// Resumes a stopped scheduled job. Unlike a start, this does not run it.
+    ResumeSchedule(Uid),
     /// The user has confirmed that the container engine was replaced, so the workload stops waiting
     /// for the original engine to return.
     AcceptEngine(Uid),
@@ -79,6 +81,14 @@ impl PendingChange {
         Self::UpdateSpec(workload.uid().clone(), manifest, revision)
     }
 
+    /// Returns the change that undoes the stop of a workload, which will have `manifest`.
+    pub fn resume(uid: &Uid, manifest: &WorkloadManifest) -> Self {
+        match manifest.spec.cron {
+            Some(_) => Self::ResumeSchedule(uid.clone()),
+            None => Self::Action(uid.clone(), WorkloadAction::Start),
+        }
+    }
+
     /// Returns the existing workload that this change affects, or `None` for a new workload or a
     /// change to the node.
     pub fn uid(&self) -> Option<&Uid> {
@@ -99,6 +109,7 @@ impl PendingChange {
             | Self::JoinRelease(uid, _)
             | Self::Abandon(uid, _)
             | Self::CancelRemoval(uid)
+            | Self::ResumeSchedule(uid)
             | Self::Assign(uid, ..)
             | Self::MakeLocal(uid)
             | Self::AcceptEngine(uid) => Some(uid),
@@ -191,6 +202,7 @@ pub(crate) fn summarize_changes(cx: &Cx, changes: &[PendingChange]) -> String {
             PendingChange::RetryUpdate(uid) => ("retried", key(uid)),
             PendingChange::Abandon(uid, _) => ("rolled back", key(uid)),
             PendingChange::CancelRemoval(uid) => ("kept", key(uid)),
+            PendingChange::ResumeSchedule(uid) => ("resumed", key(uid)),
             PendingChange::AcceptEngine(uid) => ("recreated", key(uid)),
             PendingChange::Secrets(_) => ("secrets changed", None),
             PendingChange::Registries(_) => ("registries changed", None),
@@ -275,7 +287,9 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
             reset_backoff(record);
         }
         PendingChange::Abandon(_, digests) => record.errors.abandoned_digests.clone_from(digests),
-        PendingChange::CancelRemoval(_) => set_desired_running(record),
+        PendingChange::CancelRemoval(_) | PendingChange::ResumeSchedule(_) => {
+            set_desired_running(record)
+        }
         PendingChange::UpdateSpec(_, manifest, revision)
             if keeps_generation(record, manifest, revision) =>
         {
@@ -312,6 +326,10 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
             WorkloadAction::Stop => {
                 record.desired = Desired::Stopped;
                 set_stopped_locally(record, true);
+                // The times that pass while a scheduled job is stopped are not made up.
+                if let Some(cron) = &mut record.runs.cron {
+                    (cron.covered_until_ms, cron.is_run_due) = (None, false);
+                }
                 // Unless the release itself stops a pruned member, its failure must not start it.
                 if let Some(member) =
                     record.release.as_mut().filter(|_| record.assignment.is_none())
@@ -339,6 +357,13 @@ pub(crate) fn change_record(record: &mut WorkloadRecord, change: &PendingChange)
 
 fn set_manifest(record: &mut WorkloadRecord, manifest: &Arc<WorkloadManifest>) {
     record.generation = record.next_generation();
+    record.runs.cron.take_if(|_| manifest.spec.cron.is_none());
+    // A new schedule begins now, and has missed nothing.
+    if let Some(cron) = &mut record.runs.cron
+        && manifest.spec.cron != record.manifest.spec.cron
+    {
+        cron.covered_until_ms = None;
+    }
     record.manifest = manifest.clone();
     record.pre_resize_manifest = None;
     if let Some(current) = &mut record.current {
@@ -362,6 +387,7 @@ fn request_start(record: &mut WorkloadRecord) {
         retry_update(record);
     }
     set_desired_running(record);
+    record.request_cron_run();
 }
 
 fn retry_update(record: &mut WorkloadRecord) {

@@ -127,7 +127,9 @@ pub(crate) fn port_claims<'a>(cx: &'a Cx, changes: &'a [PendingChange]) -> Vec<P
             match change {
                 PendingChange::Insert(record) => manifest = Some(&record.manifest),
                 PendingChange::UpdateSpec(_, new, _) => manifest = Some(new),
-                PendingChange::CancelRemoval(_) => should_run = true,
+                PendingChange::CancelRemoval(_) | PendingChange::ResumeSchedule(_) => {
+                    should_run = true
+                }
                 PendingChange::Action(_, WorkloadAction::Kill(_)) => continue,
                 PendingChange::Action(_, action) => {
                     should_run = *action != WorkloadAction::Stop && !action.is_removal();

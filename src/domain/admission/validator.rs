@@ -95,6 +95,7 @@ impl Validator<'_> {
                 change = Change::UpdatedInPlace;
             }
             let mut generation = record.generation;
+            let resume = PendingChange::resume(&uid, &manifest);
             if change != Change::Unchanged {
                 match keeps_generation(record, &manifest, &revision) {
                     true => change = Change::Unchanged,
@@ -106,7 +107,8 @@ impl Validator<'_> {
                 changes.push(PendingChange::CancelRemoval(uid.clone()));
                 change = if change == Change::Unchanged { Change::Started } else { change };
             }
-            let starts = if apply.start { self.plan_start(workload, change) } else { Vec::new() };
+            let starts =
+                if apply.start { self.plan_start(workload, change, resume) } else { Vec::new() };
             if !starts.is_empty() {
                 changes.extend(starts);
                 change = if change == Change::Unchanged { Change::Started } else { change };
@@ -158,8 +160,14 @@ impl Validator<'_> {
     }
 
     /// Plans `deploy --start` for an existing workload whose manifest has the given `change`:
-    /// retries a failed update, and starts the workload if it is stopped or has failed.
-    fn plan_start(&self, workload: &Workload, change: Change) -> Vec<PendingChange> {
+    /// retries a failed update, and starts the workload if it is stopped or has failed,
+    /// with `resume`.
+    fn plan_start(
+        &self,
+        workload: &Workload,
+        change: Change,
+        resume: PendingChange,
+    ) -> Vec<PendingChange> {
         let (record, uid) = (workload.record(), workload.uid());
         let retries = change == Change::Unchanged && workload.update_in_backoff();
         let starts = match record.desired {
@@ -170,8 +178,7 @@ impl Validator<'_> {
             Desired::Deleted => false,
         };
         let retry = retries.then(|| PendingChange::RetryUpdate(uid.clone()));
-        let start = starts.then(|| PendingChange::Action(uid.clone(), WorkloadAction::Start));
-        retry.into_iter().chain(start).collect()
+        retry.into_iter().chain(starts.then_some(resume)).collect()
     }
 
     /// Returns the workloads that `deploy --prune` removes: those that have the same source and
@@ -202,8 +209,8 @@ impl Validator<'_> {
     /// that missed the response retries with the same `uid`.
     pub fn run(&self, manifest: Arc<WorkloadManifest>, uid: Uid, one_off: OneOffRun) -> Verdict {
         let key = manifest.key.clone();
-        if manifest.spec.restart.policy != RestartPolicy::Never {
-            let text = format!("{key}: a one-off run requires restart.policy: never");
+        if manifest.spec.restart.policy != RestartPolicy::Never || manifest.spec.cron.is_some() {
+            let text = format!("{key}: a one-off run requires restart.policy: never, and no cron");
             return Err(Rejection::Manifest(text));
         }
         let owner = self.cx.workloads.by_key(&key).map(Workload::uid);

@@ -12,6 +12,10 @@ pub enum Alert {
     WorkloadCrashLooping(WorkloadKey),
     /// The update of a workload on this node to the given generation has failed.
     WorkloadRolledBack(WorkloadKey, u64),
+    /// The last run of a scheduled job on this node has failed.
+    JobFailed(WorkloadKey),
+    /// A scheduled job on this node is due, but cannot start.
+    JobBlocked(WorkloadKey),
     /// This node has the condition `DiskPressure`.
     DiskPressure,
     /// A node of the cluster is down.
@@ -48,6 +52,8 @@ impl Alert {
             Self::WorkloadRolledBack(key, generation) => {
                 ("BargeeWorkloadRolledBack", "warning", Some(key), Some(generation))
             }
+            Self::JobFailed(key) => ("BargeeJobFailed", "warning", Some(key), None),
+            Self::JobBlocked(key) => ("BargeeJobBlocked", "warning", Some(key), None),
             Self::DiskPressure => ("BargeeDiskPressure", "warning", None, None),
             Self::NodeDown(_) => ("BargeeNodeDown", "critical", None, None),
             Self::DuplicateNode(_) => ("BargeeDuplicateNode", "warning", None, None),
@@ -81,6 +87,8 @@ impl Alert {
             Self::WorkloadRolledBack(key, generation) => {
                 format!("update of {key} on {agent} to generation {generation} failed")
             }
+            Self::JobFailed(key) => format!("scheduled job {key} on {agent} failed"),
+            Self::JobBlocked(key) => format!("scheduled job {key} on {agent} cannot start"),
             Self::DiskPressure => format!("disk of {agent} is almost full"),
             Self::NodeDown(node) => format!("node {node} is down"),
             Self::DuplicateNode(node) => format!("two machines connect as node {node}"),

@@ -42,8 +42,9 @@ impl Problem {
             Alert::WorkloadCrashLooping(_) => {
                 (self.restarts >= limits::ALERT_RESTARTS).then_some(self.started_at)
             }
-            // Image garbage collection often ends disk pressure, and a node may just be rebooting.
-            Alert::DiskPressure | Alert::NodeDown(_) => {
+            // Image garbage collection often ends disk pressure, a node may just be rebooting, and
+            // the dependencies of a job may just be starting.
+            Alert::DiskPressure | Alert::NodeDown(_) | Alert::JobBlocked(_) => {
                 self.ended_at.is_none().then_some(self.started_at + timing.alert_pending)
             }
             _ => Some(self.started_at),

@@ -69,10 +69,15 @@ impl Alerts {
                 self.debouncer.raise(now, alert.clone(), &error.redacted());
                 present.insert(alert);
             }
+            for (alert, description) in job_problems(status).into_iter().flatten() {
+                self.debouncer.raise(now, alert.clone(), &description);
+                present.insert(alert);
+            }
             self.count_restarts(now, status);
             // A crash loop is not over while its workload waits for a restart or has given up.
             if status.desired == Desired::Running
                 && !matches!(status.state, State::RunningOk | State::SucceededOk)
+                && status.cron.as_ref().is_none_or(|cron| cron.is_run_due)
             {
                 present.insert(Alert::WorkloadCrashLooping(key.clone()));
             }
@@ -153,6 +158,20 @@ impl Alerts {
     pub fn next_deadline(&self) -> Option<BootInstant> {
         self.debouncer.next_deadline().into_iter().chain(self.queue.next_deadline()).min()
     }
+}
+
+/// Returns the alerts about a scheduled job, each with its description.
+fn job_problems(status: &WorkloadStatus) -> [Option<(Alert, String)>; 2] {
+    let cron = status.cron.as_deref().filter(|_| status.desired == Desired::Running);
+    let (Some(cron), key) = (cron, &status.manifest.key) else { return [None, None] };
+    let failure = cron.last_run.as_ref().filter(|exit| !exit.succeeded());
+    let is_blocked = cron.is_run_due
+        && (status.state == State::PendingWaitingToStart || status.failures.attempts > 0);
+    [
+        failure.map(|exit| (Alert::JobFailed(key.clone()), redact_command(&exit.description()))),
+        is_blocked
+            .then(|| (Alert::JobBlocked(key.clone()), status.reason.message(None).redacted())),
+    ]
 }
 
 fn restart_counts(workloads: &[Arc<WorkloadStatus>]) -> BTreeMap<Uid, u64> {

@@ -8,6 +8,7 @@ use crate::domain::cluster::transaction::Entry;
 use crate::domain::dependencies::unsatisfiable::tests::new_status;
 use crate::domain::message::Message;
 use crate::domain::record::{Exit, ExitReason};
+use crate::domain::status::CronStatus;
 use crate::domain::time::{Millis, Now};
 
 const CRASHING: &str = "[FIRING] shop/db on n keeps restarting: `exited with code 1`";
@@ -303,4 +304,30 @@ fn rejected_request_is_dropped_and_does_not_block_later_ones() {
     agent.run(10);
     let expected = format!("{CRASHING}\nnotifications that n dropped before these: 1");
     assert_eq!(agent.messages()[1..], [(HOUR + 35, expected.as_str())]);
+}
+
+#[test]
+fn scheduled_job_alerts_until_a_run_succeeds_and_when_it_cannot_start() {
+    let mut agent = Agent::new();
+    let mut observe = |state, is_run_due, code, seconds| {
+        let exit = Exit::new(None, None, ExitReason::Exited { code, error: String::new() });
+        let cron = CronStatus { is_run_due, last_run: Some(exit), next_run_ms: None };
+        (agent.workload.state, agent.workload.cron) = (state, Some(Box::new(cron)));
+        agent.run(seconds);
+    };
+    observe(State::PendingWaitingToStart, false, 0, HOUR);
+    observe(State::FailedExecFailed, false, 1, HOUR);
+    observe(State::RunningOk, true, 1, HOUR);
+    observe(State::SucceededOk, false, 0, HOUR);
+    observe(State::PendingWaitingToStart, true, 0, HOUR);
+    let sent: Vec<_> = agent
+        .requests
+        .iter()
+        .map(|(at, body)| {
+            (at / HOUR, body["alerts"][0]["labels"]["alertname"].as_str(), body["status"].as_str())
+        })
+        .collect();
+    let (failed, blocked) = (Some("BargeeJobFailed"), Some("BargeeJobBlocked"));
+    let (firing, resolved) = (Some("firing"), Some("resolved"));
+    assert_eq!(sent, [(1, failed, firing), (3, failed, resolved), (4, blocked, firing)]);
 }

@@ -4,7 +4,7 @@
 use crate::domain::record::Desired;
 use crate::domain::runtime::Health;
 use crate::domain::spec::{Condition, CrashLoopPolicy, HealthCheck, RestartPolicy, Test};
-use crate::domain::status::{RolloutPhase, RuntimeState, State, WorkloadStatus};
+use crate::domain::status::{RolloutPhase, RuntimeState, State, StatusReason, WorkloadStatus};
 
 impl Condition {
     /// Returns a message with the reason and the fix if the workload `other` will never meet this
@@ -29,6 +29,11 @@ impl Condition {
             Desired::Running => {}
         }
         self.spec_conflict(status).map(str::to_owned).or_else(|| {
+            if matches!(status.reason, StatusReason::Scheduled { .. }) {
+                return Some(format!(
+                    "the dependency waits for its schedule; run `bargee start {key}` to run it now"
+                ));
+            }
             let (reason, command) = terminal_reason(status)?;
             Some(format!("{reason}; run `bargee {command} {key}` to try again"))
         })

@@ -107,8 +107,8 @@ pub fn plan_migration(inputs: &MigrationInputs) -> MigrationDecision {
     // by an observed generation of 0. A missing container proves nothing, because on some engines
     // the exited container is removed before each restart.
     let must_migrate = |workload: &&Arc<WorkloadStatus>| {
-        let should_run =
-            workload.desired == Desired::Running && workload.state != State::SucceededOk;
+        let is_done = workload.state == State::SucceededOk && workload.cron.is_none();
+        let should_run = workload.desired == Desired::Running && !is_done;
         should_run && workload.observed_generation != 0
     };
     for workload in inputs.workloads.iter().filter(must_migrate) {

@@ -58,6 +58,8 @@ pub enum Decision {
     RetireForRestart,
     /// Queue the exited container for removal, then create one from the updated spec.
     RetireForUpdate,
+    /// Make the new container of a scheduled job the current one, without starting it.
+    Promote,
     /// Roll back to the previous container, because it matches the desired spec again.
     RollBack,
     /// Record a rollback that has already happened: an earlier agent process restarted the

@@ -5,13 +5,13 @@
 use std::sync::Arc;
 
 use crate::domain::reconcile::blocker::{Query, find_blocker};
-use crate::domain::record::{Desired, Exit, Retry, Run, WorkloadRecord};
+use crate::domain::record::{Desired, Exit, FailedUpdate, Retry, Run, WorkloadRecord};
 use crate::domain::runtime::{ContainerState, EngineErrorKind, HealthResult, Observation};
 use crate::domain::spec::WorkloadManifest;
 use crate::domain::status::{
-    Blocker, ContainerStatus, FailureStatus, Pull, PullPace, PullPhase, PullProgress, PullStage,
-    PullStatus, RolloutPhase, RolloutStatus, RuntimeState, State, StatusReason, StopCause,
-    UpdateStep, WaitStatus, WorkloadStatus,
+    Blocker, ContainerStatus, CronStatus, FailureStatus, Pull, PullPace, PullPhase, PullProgress,
+    PullStage, PullStatus, RolloutPhase, RolloutStatus, RuntimeState, State, StatusReason,
+    StopCause, UpdateStep, WaitStatus, WorkloadStatus,
 };
 use crate::domain::time::{BootInstant, Now};
 use crate::domain::timing::Context;
@@ -101,6 +101,7 @@ pub fn build_status(
             attempts: record.backoff.failures,
         },
         rollout: rollout_status(workload, context),
+        cron: workload.cron_status(context).map(Box::new),
     };
     status.container.observed_at = observed_at(workload, &status, context.now);
     status
@@ -469,6 +470,10 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
             StatusReason::Rejected { error: error(), rejections: record.backoff.rejections };
         return summary(State::PendingStartingFailed, RuntimeState::Failed, reason);
     }
+    let cron = workload.cron_status(context).filter(|cron| !cron.is_run_due);
+    if let Some(cron) = cron.filter(|_| record.current.is_some()) {
+        return summarize_between_runs(workload, cron, context);
+    }
     // Failed start attempts are not shown in the status once the workload has finished, because
     // they will not be retried.
     let is_done = record.current.is_some() && workload.has_finished();
@@ -479,10 +484,41 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
         return idle(state, StatusReason::StartBackOff { error: error(), next_attempt })
             .until(workload.backoff_deadline(context));
     }
-    match &record.runs.last_exit {
+    match record.runs.last_exit.as_ref().filter(|_| !workload.is_between_runs()) {
         Some(exit) => summarize_exited(workload, exit.clone(), context),
         None if record.runs.boot.is_none() => idle(State::PendingInitial, StatusReason::Accepted),
         None => idle(State::PendingStarting, StatusReason::AboutToStart { interrupted: false }),
+    }
+}
+
+/// The state of a scheduled job is that of its last run, whichever container that had.
+fn summarize_between_runs(
+    workload: &Workload,
+    cron: CronStatus,
+    context: Context,
+) -> StatusSummary {
+    let (state, runtime) = match &cron.last_run {
+        None => (State::PendingWaitingToStart, RuntimeState::Created),
+        Some(exit) if exit.succeeded() => (State::SucceededOk, RuntimeState::Stopped),
+        Some(_) => (State::FailedExecFailed, RuntimeState::Failed),
+    };
+    let reason = match workload.failed_update().filter(|_| workload.update_in_backoff()) {
+        Some(failed) => job_update_failed(failed),
+        None if workload.window_wait().is_some() => updating(workload, context),
+        None => {
+            let next = workload.cron().zip(cron.next_run_ms);
+            let next_run = next.and_then(|(schedule, at_ms)| schedule.local_time(at_ms));
+            StatusReason::Scheduled { last_run: cron.last_run, next_run }
+        }
+    };
+    summary(state, runtime, reason).until(workload.update_retry_at())
+}
+
+fn job_update_failed(failed: &FailedUpdate) -> StatusReason {
+    StatusReason::JobUpdateFailed {
+        generation: failed.generation,
+        error: failed.reason.clone(),
+        next_attempt: (failed.retry != Retry::Never).then_some(failed.attempts + 1),
     }
 }
 
@@ -493,12 +529,7 @@ fn summarize_exited(workload: &Workload, exit: Exit, context: Context) -> Status
             && workload.update_in_backoff()
             && exit.succeeded()
         {
-            let reason = StatusReason::JobUpdateFailed {
-                generation: failed.generation,
-                error: failed.reason.clone(),
-                next_attempt: (failed.retry != Retry::Never).then_some(failed.attempts + 1),
-            };
-            return summary(State::SucceededOk, RuntimeState::Stopped, reason)
+            return summary(State::SucceededOk, RuntimeState::Stopped, job_update_failed(failed))
                 .until(workload.update_retry_at());
         }
         let (state, runtime, reason) = match exit.code() {

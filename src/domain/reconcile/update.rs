@@ -42,7 +42,8 @@ pub(super) fn plan_update(workload: &Workload, context: Context) -> Decision {
         if workload.restart_would_differ(Slot::Next, context) {
             return plan_stop(workload, Slot::Next, now).unwrap_or(Decision::Retire(Slot::Next));
         }
-        return plan_stop(workload, Slot::Current, now).unwrap_or(Decision::Start(Slot::Next));
+        let switch = workload.cron().map_or(Decision::Start(Slot::Next), |_| Decision::Promote);
+        return plan_stop(workload, Slot::Current, now).unwrap_or(switch);
     }
     if workload.must_pull_before_create() { Decision::Pull } else { Decision::Create }
 }

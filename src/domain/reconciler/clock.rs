@@ -1,6 +1,6 @@
-//! Detects jumps of the wall clock, which the reconciler uses only for display and for update
-//! windows. A jump is logged, and a forward jump retries the starts that may have failed because
-//! the clock was wrong.
+//! Detects jumps of the wall clock, which the reconciler uses only for display, update windows and
+//! scheduled jobs. A jump is logged, and a forward jump retries the starts that may have failed
+//! because the clock was wrong.
 
 use super::Reconciler;
 use crate::domain::time::Now;
@@ -22,6 +22,7 @@ impl Reconciler {
         );
         self.cx.out.info(text);
         self.recheck_windows();
+        self.cx.workloads.mark_if(|workload| workload.cron().is_some());
         if jump_ms > 0 {
             // Retry failed workload starts after the clock jumps forward. Their image pulls may
             // have failed because registry TLS certificates are not valid yet while the clock says

@@ -45,6 +45,7 @@ impl Reconciler {
             Decision::AdoptRollback => workload.adopt_rollback(context),
             Decision::RetireForRestart => self.retire_for_restart(uid),
             Decision::RetireForUpdate => workload.retire_for_update(context),
+            Decision::Promote => workload.promote_unstarted(),
             Decision::RollBack => workload.roll_back(),
             Decision::Recreate => workload.forget_current(),
             Decision::RestartDone => workload.complete_restart(),

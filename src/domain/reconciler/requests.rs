@@ -350,6 +350,7 @@ impl Reconciler {
             | PendingChange::UndoResize(uid, _)
             | PendingChange::RetryUpdate(uid)
             | PendingChange::JoinRelease(uid, _)
+            | PendingChange::ResumeSchedule(uid)
             | PendingChange::CancelRemoval(uid) => (uid, None),
             PendingChange::SetAppliedChange(applied) => {
                 return self.sources.cluster.on_change_applied(applied.clone());
@@ -392,9 +393,12 @@ impl Reconciler {
                 let task = tasks.open_for_action(cx, action.task_action(), uid, done_message);
                 cx.out.respond(*id, Response::Accepted(task));
             }
-            (PendingChange::Action(..) | PendingChange::CancelRemoval(_), _) => {
-                tasks.supersede(cx, uid, "apply")
-            }
+            (
+                PendingChange::Action(..)
+                | PendingChange::CancelRemoval(_)
+                | PendingChange::ResumeSchedule(_),
+                _,
+            ) => tasks.supersede(cx, uid, "apply"),
             _ => {}
         }
     }

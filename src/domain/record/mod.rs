@@ -3,6 +3,7 @@
 
 mod assignment;
 pub mod container;
+mod cron;
 pub mod history;
 mod journal_entry;
 pub mod managed_images;
@@ -19,6 +20,7 @@ pub use assignment::{AppliedAssignment, AppliedChange};
 pub use container::{
     ContainerRecord, Exit, ExitReason, NextStart, RollbackTarget, Run, RunHealth, StopRequest,
 };
+pub use cron::CronState;
 pub use journal_entry::{Entry, Intent, Seq};
 pub use managed_images::ManagedImages;
 pub use migration::EngineMigration;
@@ -252,6 +254,8 @@ pub struct RunHistory {
     /// True until the container has worked for long enough after a requested restart or a change of
     /// its resource limits, if a rollout waits for that.
     pub in_place_unverified: bool,
+    /// The progress of a scheduled job through its schedule.
+    pub cron: Option<Box<CronState>>,
 }
 
 impl RunHistory {

@@ -84,6 +84,7 @@ sparse_struct! {
         memory_limit: Option<u64>,
         exit_code: Option<i32>,
         last_exit: Option<LastExit>,
+        cron: Option<CronRuns>,
         error_message: MessageParts,
         last_error: MessageParts,
         last_error_at: u64,
@@ -103,6 +104,17 @@ sparse_struct! {
         interrupted: bool,
         is_last_error: bool,
         message: String,
+    }
+}
+
+sparse_struct! {
+    /// The schedule and the runs of a scheduled job.
+    CronRuns {
+        schedule: String,
+        time_zone: String,
+        next_run_at: u64,
+        last_run_at: u64,
+        last_run_succeeded: Option<bool>,
     }
 }
 

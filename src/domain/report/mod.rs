@@ -17,7 +17,7 @@ mod details;
 mod pull;
 
 pub use details::{
-    DependencyStatus, Details, EncodedDetails, FailedUpdate, LastExit, MessageParts,
+    CronRuns, DependencyStatus, Details, EncodedDetails, FailedUpdate, LastExit, MessageParts,
 };
 pub use pull::{PullSample, PullSampler};
 

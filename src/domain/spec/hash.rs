@@ -37,7 +37,7 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
         security_context, log, node_env, env_secrets, dotenv_secrets,
         // These only affect what the agent does.
         registry: _, pull: _, restart: _, rerun: _, update: _, stop: _, depends_on: _,
-        schedule: _,
+        schedule: _, cron: _,
         // An existing container already has its volumes.
         compose: _,
         // Limits are changed in place, and storage is only accounted for.

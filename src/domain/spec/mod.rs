@@ -3,6 +3,7 @@
 pub mod ambiguity;
 mod catalog;
 mod compose;
+mod cron;
 mod dependency;
 mod digest;
 pub mod engine_support;
@@ -24,6 +25,7 @@ pub mod workload;
 
 pub use catalog::{CatalogItem, CatalogMount, CatalogMounts, ItemKey, ItemKind, ItemSpec};
 pub use compose::ComposeService;
+pub use cron::Cron;
 pub use dependency::{Condition, Dependency, OnUpdate, UnmetDependency};
 pub use digest::Digest;
 pub use engine_support::{FieldSupport, Support};

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::catalog::{CatalogMounts, ItemKey};
 use super::compose::ComposeService;
+use super::cron::Cron;
 use super::dependency::Dependency;
 use super::digest::Digest;
 use super::health_check::HealthCheck;
@@ -179,6 +180,8 @@ pub struct Spec {
     pub restart: RestartSpec,
     /// Whether a job that succeeded runs again after a reboot.
     pub rerun: Rerun,
+    /// The times at which the workload runs, if it is a scheduled job.
+    pub cron: Option<Box<Cron>>,
     /// How an update replaces the container, and what happens if it fails.
     pub update: UpdateSpec,
     /// The signal that stops the container, and the grace period before SIGKILL.
@@ -530,6 +533,7 @@ impl Spec {
             network: Network::Bridge,
             restart: RestartSpec::default(),
             rerun: Rerun::default(),
+            cron: None,
             update: UpdateSpec::default(),
             stop: StopSpec::default(),
             health_check: None,

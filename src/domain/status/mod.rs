@@ -33,7 +33,7 @@ pub use state::{Reason, RuntimeState, State};
 pub use task::{Task, TaskAction, TaskState};
 pub use transition::{Transition, TransitionReason};
 pub use workload::{
-    ContainerStatus, FailureStatus, PollProblem, PreviousRun, PullPace, PullPhase, PullProgress,
-    PullStatus, PullTraffic, RejectedResize, RolloutPhase, RolloutStatus, WaitStatus,
+    ContainerStatus, CronStatus, FailureStatus, PollProblem, PreviousRun, PullPace, PullPhase,
+    PullProgress, PullStatus, PullTraffic, RejectedResize, RolloutPhase, RolloutStatus, WaitStatus,
     WorkloadStatus,
 };

@@ -3,6 +3,8 @@
 
 use std::fmt;
 
+use jiff::ZonedDateTime;
+
 use crate::domain::message::Message;
 use crate::domain::record::Exit;
 use crate::domain::runtime::{PullErrorReason, StaleMount};
@@ -125,6 +127,13 @@ pub enum StatusReason {
         error: Message,
         /// The number of the next attempt at the update, or `None` if it is not retried.
         next_attempt: Option<u32>,
+    },
+    /// A scheduled job waits for its next run.
+    Scheduled {
+        /// How the last run ended, if one has.
+        last_run: Option<Exit>,
+        /// The time of the next run, or `None` if the clock is not set.
+        next_run: Option<ZonedDateTime>,
     },
     /// The container failed or vanished and is not restarted.
     Failed(Exit),
@@ -322,6 +331,9 @@ impl StatusReason {
                 format!("{}; restart {restart}{when}", exit.description()).into()
             }
             Self::CrashLoop { exit, restart } => crash_loop(exit, *restart, when).into(),
+            Self::Scheduled { last_run, next_run } => {
+                scheduled(last_run.as_ref(), next_run.as_ref())
+            }
             Self::Failed(exit) => exit.description().into(),
             Self::WaitingForDependents { removal, dependents } => {
                 after_dependents(if *removal { "removed" } else { "stopped" }, dependents).into()
@@ -408,6 +420,18 @@ fn verifying(generation: u64, needs_health: bool, period: Millis) -> String {
         "verifying the rollout: generation {generation} must {goal} for {period} before the \
          previous container is removed"
     )
+}
+
+fn scheduled(last_run: Option<&Exit>, next_run: Option<&ZonedDateTime>) -> Message {
+    let last = last_run.map(|exit| match exit.succeeded() {
+        true => "last run succeeded".to_owned(),
+        false => format!("last run failed: {}", exit.description()),
+    });
+    let next = next_run.map_or_else(
+        || "no run until the device's clock is set".to_owned(),
+        |at| at.strftime("next run at %F %T %Z").to_string(),
+    );
+    Message::from(last.unwrap_or_default()).and(next)
 }
 
 fn awaiting_health(unhealthy: Option<&Message>, when: &str) -> Message {

@@ -252,6 +252,10 @@ pub enum Reason {
     /// The kernel killed the container because it ran out of memory.
     #[serde(rename = "OOMKilled")]
     OomKilled,
+    /// A scheduled job waits for its next run, and its last one has not failed.
+    Scheduled,
+    /// A scheduled job does not run, because the device's clock is not set.
+    WaitingForClock,
     /// The container exited with code 0 and is not restarted.
     Completed,
     /// The container exited with another code and is not restarted.

@@ -65,6 +65,20 @@ pub struct WorkloadStatus {
     pub failures: FailureStatus,
     /// The progress of the latest update, and the data that is kept to roll it back.
     pub rollout: RolloutStatus,
+    /// The runs of a scheduled job. `None` for other workloads.
+    pub cron: Option<Box<CronStatus>>,
+}
+
+/// The last and the next run of a scheduled job.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct CronStatus {
+    /// True from when a run is due until it has ended.
+    pub is_run_due: bool,
+    /// How the last run ended, if one has.
+    pub last_run: Option<Exit>,
+    /// The next scheduled time in Unix milliseconds. `None` if the job is stopped or the clock is
+    /// not set.
+    pub next_run_ms: Option<u64>,
 }
 
 /// The state of a workload's current container.

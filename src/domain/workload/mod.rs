@@ -13,6 +13,7 @@ mod call_failure;
 mod catalog;
 mod cluster_lease;
 mod compare;
+mod cron;
 pub mod dependency_state;
 mod engine_lost;
 mod events;

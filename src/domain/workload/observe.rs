@@ -284,6 +284,7 @@ impl Workload {
                 self.count_restart(context);
             }
             self.rollout.stopped_until_pulled = false;
+            self.on_cron_run_started(context);
             self.record.edit().runs.next_start = NextStart::Fresh;
             self.record.edit().backoff =
                 Backoff { exponent: self.record.backoff.exponent, ..Backoff::default() };

@@ -10,7 +10,7 @@ impl Workload {
     /// Returns the ports of the desired manifest, or none if the workload is stopped, is being
     /// removed or pruned, or is a job that has finished.
     pub fn claimed_ports(&self) -> &[Port] {
-        let is_done = self.has_finished() && !self.needs_update();
+        let is_done = self.has_finished() && !self.needs_update() && self.cron().is_none();
         let should_run = self.record.desired == Desired::Running
             && !is_done
             && !self.is_stopped_by_release()

@@ -228,7 +228,9 @@ impl Workload {
         }
         let has_run = self.details(Slot::Current).is_some_and(|details| details.started_at_ns != 0);
         let is_behind = self.record.observed_generation != self.record.generation;
-        if has_run && self.current_has_desired_spec() && !resize_pending && is_behind {
+        let is_stable = self.record.current.as_ref().is_some_and(|current| current.stable);
+        let is_deployed = has_run || is_stable && self.cron().is_some();
+        if is_deployed && self.current_has_desired_spec() && !resize_pending && is_behind {
             self.record.edit().observed_generation = self.record.generation;
         }
     }

@@ -34,6 +34,7 @@ impl Workload {
         self.expire_crash_loop(context);
         self.expire_unconfirmed_stop(context);
         self.check_timeout(context);
+        self.check_cron(context);
         self.check_progress(context);
         self.check_undo_targets();
         self.complete_held_update();
@@ -91,6 +92,7 @@ impl Workload {
             self.auto_remove_at(),
             self.window_opens_at(),
             self.poll_due_at(),
+            self.next_run_at(context),
         ];
         let deadlines = deadlines.into_iter().flatten().chain(self.lease_deadlines());
         deadlines.filter(|&at| at > context.now.instant).min()

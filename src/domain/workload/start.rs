@@ -112,8 +112,9 @@ impl Workload {
         self.set_observation(Slot::Next, Observation::Present(Box::new(details)));
         self.promote_if_created();
         // If the container shares another container's network namespace, inspect it, because only
-        // its labels identify which namespace it joined.
-        if let Some(slot) = self.slot_of(&id).filter(|_| !self.namespace_owners.is_empty()) {
+        // its labels identify which namespace it joined. A scheduled job must learn its image.
+        let needs_inspect = !self.namespace_owners.is_empty() || self.cron().is_some();
+        if let Some(slot) = self.slot_of(&id).filter(|_| needs_inspect) {
             self.mark_stale(slot);
         }
     }

@@ -138,6 +138,7 @@ fn container_config(
         reservations: _,
         // The agent implements these itself.
         registry: _, pull: _, platform: _, restart: _, rerun: _, update: _, depends_on: _,
+        cron: _,
         schedule: _, health_check: _,
         // The CRI has no list of exposed ports.
         expose: _,

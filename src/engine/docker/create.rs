@@ -29,6 +29,7 @@ pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck
         reservations: _,
         // The agent implements these itself.
         registry: _, pull: _, platform: _, restart: _, rerun: _, update: _, depends_on: _,
+        cron: _,
         schedule: _,
     } = &new.manifest.spec;
     let env: Vec<_> = new.env.iter().map(|(name, value)| format!("{name}={value}")).collect();

@@ -625,6 +625,21 @@ fn signals_are_normalized_to_standard_names() {
 }
 
 #[test]
+fn cron_makes_a_job_and_rejects_what_cannot_apply() {
+    let cron = "  cron: {schedule: '30 2 * * mon-fri', timeZone: Europe/Oslo}";
+    let manifest = accepted(&workload(cron));
+    assert_eq!(manifest.spec.restart.policy, RestartPolicy::Never);
+    let json = r#""cron":{"schedule":"30 2 * * mon-fri","timeZone":"Europe/Oslo"}"#;
+    assert!(manifest.json.contains(json), "{}", manifest.json);
+    let always =
+        "f.yaml:7: spec.cron: a scheduled job cannot have restart.policy: always; remove it";
+    assert_rejected(&workload(&format!("{cron}\n  restart: always")), &[always]);
+    let never = "f.yaml:7: spec.cron.schedule: must be a cron expression such as \"30 2 * * *\" or \
+         \"@daily\", found \"0 0 30 2 *\": no date matches it";
+    assert_rejected(&workload("  cron: {schedule: '0 0 30 2 *'}"), &[never]);
+}
+
+#[test]
 fn rerun_boot_is_only_allowed_for_jobs() {
     for policy in ["on-failure", "never"] {
         let text = format!("  rerun: boot\n  restart: {{policy: {policy}}}");

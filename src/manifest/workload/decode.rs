@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{
-    catalog, configs, depends, env, health, kernel, networks, ports, render, security, volumes,
-    window,
+    catalog, configs, cron, depends, env, health, kernel, networks, ports, render, security,
+    volumes, window,
 };
 use crate::domain::cluster::desired::NodeSettings;
 use crate::domain::ids::{DnsLabel, NodeName, WorkloadKey};
@@ -234,8 +234,8 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
     let image = members.required("image", strings::image);
     // If `spec.restart` is invalid, treat the restart policy as unknown. Fields that are validated
     // against the policy, such as `rerun`, then report no follow-up errors.
-    let restart =
-        members.get("restart").map_or(Some(RestartSpec::default()), |field| restart(&field));
+    let default = default_restart(&members);
+    let restart = members.get("restart").map_or(Some(default), |field| restart(&field, default));
     let policy = restart.map(|restart| restart.policy);
     let network = networks::network(field, &members, context);
     let pull = members.or("pull", PullPolicy::Missing, choice(enums::PULL));
@@ -267,6 +267,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
         log: members.or_default("log", log),
         compose: members.optional("compose", compose).map(Box::new),
         rerun: members.or_default("rerun", |field| rerun(field, policy)),
+        cron: members.optional("cron", cron::cron).map(Box::new),
         update: members.or_default("update", |field| update(field, pull, image.as_deref())),
         stop: members.or_default("stop", stop),
         health_check: members.optional("healthCheck", |field| health::health_check(field, policy)),
@@ -285,6 +286,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
     security::check_conflicts(&members, &spec).and(catalog::check_overlaps(&members, &spec))?;
     placement::check_reschedule_after(field, &cluster_fields, &spec)?;
     volumes::check_snapshot_paths(field, &spec)?;
+    cron::check_conflicts(&members, &spec)?;
     Some((spec, cluster_fields))
 }
 
@@ -314,9 +316,16 @@ fn compose(field: &Field) -> Option<ComposeService> {
     members.if_valid(ComposeService { project: project?, alternate_name, anonymous_volumes })
 }
 
+/// Returns the restart settings of a `spec` that has none. A scheduled job is not retried.
+fn default_restart(spec: &Members) -> RestartSpec {
+    match spec.get("cron") {
+        Some(_) => RestartSpec { policy: RestartPolicy::Never, ..RestartSpec::default() },
+        None => RestartSpec::default(),
+    }
+}
+
 /// Decodes `spec.restart`: either just a policy such as `always`, or a mapping.
-fn restart(field: &Field) -> Option<RestartSpec> {
-    let default = RestartSpec::default();
+fn restart(field: &Field, default: RestartSpec) -> Option<RestartSpec> {
     if !field.is_mapping() {
         return Some(RestartSpec { policy: choice(enums::RESTART_POLICY)(field)?, ..default });
     }

@@ -3,6 +3,7 @@
 mod capabilities;
 pub(crate) mod catalog;
 mod configs;
+mod cron;
 pub(crate) mod decode;
 mod depends;
 mod device_access;

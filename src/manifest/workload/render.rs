@@ -96,7 +96,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         image, registry, pull, platform, entrypoint, command, working_dir, user, tty, stdin,
         runtime, env, env_files, dotenv_files, ports, expose, mounts, configs, catalog, network,
         restart, rerun, update, stop, health_check, resources, reservations, security_context,
-        depends_on, schedule, log, compose, env_secrets, dotenv_secrets, node_env,
+        depends_on, schedule, log, compose, env_secrets, dotenv_secrets, node_env, cron,
     } = spec;
     let RestartSpec { policy, max_retries, delay, max_delay, crash_loop_policy, recreate } =
         restart;
@@ -143,6 +143,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("resources", resources_json(resources, *reservations))
         .with("restart", restart)
         .with("rerun", enums::name_of(enums::RERUN, rerun))
+        .with("cron", cron.as_deref().map(super::cron::render))
         .with("update", update_json(update))
         .with("stop", stop)
         .with("healthCheck", health_check.as_ref().map(health_check_json))

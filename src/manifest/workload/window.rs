@@ -21,13 +21,15 @@ pub fn window(field: &Field) -> Option<UpdateWindow> {
         Some(days)
     });
     let (start, end) = (members.required("start", time), members.required("end", time));
-    let time_zone = members.or("timeZone", TimeZone::UTC, |field| {
-        let expected = "the name of a time zone, such as Europe/Oslo or UTC";
-        field.parse_opt(expected, |name| {
-            TimeZone::get(name).ok().filter(|zone| zone.iana_name().is_some())
-        })
-    });
+    let time_zone = members.or("timeZone", TimeZone::UTC, time_zone);
     members.if_valid(UpdateWindow { days, start: start?, end: end?, time_zone })
+}
+
+/// Decodes the IANA name of a time zone.
+pub fn time_zone(field: &Field) -> Option<TimeZone> {
+    field.parse_opt("the name of a time zone, such as Europe/Oslo or UTC", |name| {
+        TimeZone::get(name).ok().filter(|zone| zone.iana_name().is_some())
+    })
 }
 
 fn time(field: &Field) -> Option<Time> {

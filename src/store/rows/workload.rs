@@ -18,9 +18,10 @@ use super::snapshot::DataSnapshotRow;
 use crate::domain::ids::{BootId, ContainerId, ContainerName, SnapshotId, SpecHash, Uid};
 use crate::domain::message::Message;
 use crate::domain::record::{
-    Backoff, BootScopedInstant, ContainerRecord, DesiredRevision, Errors, Exit, ExitReason,
-    FailedUpdate, FailureOutput, Fallback, NextStart, RequestCount, Requests, RestartHistory,
-    Retry, RollbackTarget, Run, RunHealth, RunHistory, StopRequest, UndoTarget, WorkloadRecord,
+    Backoff, BootScopedInstant, ContainerRecord, CronState, DesiredRevision, Errors, Exit,
+    ExitReason, FailedUpdate, FailureOutput, Fallback, NextStart, RequestCount, Requests,
+    RestartHistory, Retry, RollbackTarget, Run, RunHealth, RunHistory, StopRequest, UndoTarget,
+    WorkloadRecord,
 };
 use crate::domain::runtime::{Health, PublishedPort};
 use crate::domain::spec::Digest;
@@ -134,6 +135,8 @@ struct RecordRow<'a> {
     restart_due: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     in_place_unverified: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    cron: Option<CronRow>,
     #[serde(flatten)]
     requests: RequestCountsRow,
     #[serde(flatten)]
@@ -299,6 +302,17 @@ struct StopRequestRow {
 
 #[derive(Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
+struct CronRow {
+    #[serde(skip_serializing_if = "is_default")]
+    covered_until_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    run_due: bool,
+    #[serde(skip_serializing_if = "is_default")]
+    last_run: Option<ExitRow>,
+}
+
+#[derive(Serialize, Deserialize, PartialEq)]
+#[serde(rename_all = "camelCase")]
 struct ExitRow {
     container: String,
     started_at_ns: u64,
@@ -384,6 +398,7 @@ impl<'a> RecordRow<'a> {
             stop_request: requests.stop.as_ref().map(StopRequestRow::from_domain),
             last_exit: runs.last_exit.as_ref().map(ExitRow::from_domain),
             in_place_unverified: runs.in_place_unverified,
+            cron: runs.cron.as_deref().map(CronRow::from_domain),
             restart_due: runs.next_start == NextStart::Restart,
             requests: RequestCountsRow {
                 restarts_requested: requests.restart.requested,
@@ -473,6 +488,7 @@ impl<'a> RecordRow<'a> {
                 restart_history: restart_history.unwrap_or_default(),
                 crash_looping: failures.crash_looping,
                 in_place_unverified: self.in_place_unverified,
+                cron: self.cron.map(|row| Box::new(row.into_domain())),
             },
             backoff: Backoff {
                 until: failures.backoff_until.map(InstantRow::into_domain),
@@ -638,6 +654,18 @@ impl StopRequestRow {
     fn into_domain(self) -> StopRequest {
         let Self { container, started_at_ns, unhealthy } = self;
         StopRequest { container: ContainerId::new(container), started_at_ns, unhealthy }
+    }
+}
+
+impl CronRow {
+    fn from_domain(state: &CronState) -> Self {
+        let last_run = state.last_run.as_ref().map(ExitRow::from_domain);
+        Self { covered_until_ms: state.covered_until_ms, run_due: state.is_run_due, last_run }
+    }
+
+    fn into_domain(self) -> CronState {
+        let last_run = self.last_run.map(ExitRow::into_domain);
+        CronState { covered_until_ms: self.covered_until_ms, is_run_due: self.run_due, last_run }
     }
 }
 

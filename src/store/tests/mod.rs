@@ -16,11 +16,11 @@ use crate::domain::ids::{
 };
 use crate::domain::protocol::{Commit, Write};
 use crate::domain::record::{
-    AppliedResources, Backoff, BootScopedInstant, ContainerRecord, DataSnapshot, Desired,
-    Entry as JournalEntry, Errors, Exit, ExitReason, FailedUpdate, FailureOutput, Fallback, Intent,
-    MemberChange, NextStart, OneOffRun, ReleaseMember, ReleaseStage, RequestCount, Requests,
-    RestartHistory, Retry, RollbackTarget, Run, RunHealth, RunHistory, Seq, SnapshotStage,
-    StopRequest, UndoTarget, WorkloadRecord,
+    AppliedResources, Backoff, BootScopedInstant, ContainerRecord, CronState, DataSnapshot,
+    Desired, Entry as JournalEntry, Errors, Exit, ExitReason, FailedUpdate, FailureOutput,
+    Fallback, Intent, MemberChange, NextStart, OneOffRun, ReleaseMember, ReleaseStage,
+    RequestCount, Requests, RestartHistory, Retry, RollbackTarget, Run, RunHealth, RunHistory, Seq,
+    SnapshotStage, StopRequest, UndoTarget, WorkloadRecord,
 };
 use crate::domain::runtime::{Health, PublishedPort};
 use crate::domain::spec::{EnvFile, Resources, Spec, WorkloadManifest};
@@ -285,6 +285,11 @@ fn full_record(number: u64) -> WorkloadRecord {
             ),
             crash_looping: true,
             in_place_unverified: true,
+            cron: Some(Box::new(CronState {
+                covered_until_ms: Some(1_800_000_000_000),
+                is_run_due: true,
+                last_run: Some(exit()),
+            })),
         },
         backoff: Backoff {
             until: Some(boot_scoped_instant()),

@@ -11,6 +11,7 @@ mod containerd;
 mod control_plane;
 pub mod convergence;
 mod create;
+pub mod cron;
 mod data_migration;
 mod deltas;
 mod dependencies;

@@ -8,13 +8,13 @@ use crate::api::backend::role::Role;
 use crate::api::convert::dependencies::DependencyIndex;
 use crate::api::convert::message::visible_text;
 use crate::api::convert::state::reason;
-use crate::api::convert::workload::{last_exit, progress, result};
+use crate::api::convert::workload::{cron, last_exit, progress, result};
 use crate::api::wire;
 use crate::domain::deploy_result::deploy_result;
 use crate::domain::ids::WorkloadKey;
 use crate::domain::message::Message;
 use crate::domain::report::{
-    DependencyStatus, Details, FailedUpdate, InstanceStatus, LastExit, PullSample,
+    CronRuns, DependencyStatus, Details, FailedUpdate, InstanceStatus, LastExit, PullSample,
 };
 use crate::domain::status::node::CONNECTING_MESSAGE;
 use crate::domain::status::{
@@ -67,6 +67,11 @@ pub fn cluster_details(
         last_exit: last_exit(status, Role::Admin).map(|exit| {
             let wire::LastExit { code, oom_killed, interrupted, is_last_error, message } = exit;
             LastExit { code, oom_killed, interrupted, is_last_error, message }
+        }),
+        cron: cron(status).map(|cron| {
+            let wire::Cron { schedule, time_zone, next_run_at, last_run_at, last_run_succeeded } =
+                cron;
+            CronRuns { schedule, time_zone, next_run_at, last_run_at, last_run_succeeded }
         }),
         error_message: (&failures.message).into(),
         last_error: (&failures.last_error).into(),
@@ -195,6 +200,11 @@ pub(super) fn reported_workload(status: &InstanceStatus, role: Role) -> wire::Wo
             let LastExit { code, oom_killed, interrupted, is_last_error, message } = exit;
             let message = visible_text(&message.into(), role);
             wire::LastExit { code, oom_killed, interrupted, is_last_error, message }
+        }),
+        cron: details.cron.map(|cron| {
+            let CronRuns { schedule, time_zone, next_run_at, last_run_at, last_run_succeeded } =
+                cron;
+            wire::Cron { schedule, time_zone, next_run_at, last_run_at, last_run_succeeded }
         }),
         error_message: visible_text(&details.error_message.join(), role),
         last_error: visible_text(&details.last_error.join(), role),

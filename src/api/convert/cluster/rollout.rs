@@ -219,6 +219,7 @@ fn is_ready(workload: &ParsedWorkload, status: &InstanceStatus) -> bool {
     let is_healthy =
         workload.manifest.spec.check().is_none() || status.met.contains(&Condition::Healthy);
     let is_working = match State::parse(&status.state) {
+        _ if workload.manifest.spec.cron.is_some() => status.update == UpdateState::Verified,
         Some(State::RunningOk) => is_healthy,
         state => state == Some(State::SucceededOk),
     };

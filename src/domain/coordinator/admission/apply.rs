@@ -231,7 +231,11 @@ fn update(
     }
     if workload.deletion.take().is_some() || start {
         let stopped = actions::all_controls(&mut workload).filter(|controls| controls.stopped);
-        stopped.for_each(actions::start);
+        // A start would also run a scheduled job.
+        match manifest.spec.cron {
+            Some(_) => stopped.for_each(|controls| controls.stopped = false),
+            None => stopped.for_each(actions::start),
+        }
     }
     if change == Change::Unchanged && workload != existing.stored {
         change = Change::Started;
@@ -402,8 +406,8 @@ pub(super) fn run(
 ) -> Result<Proposal, Rejection> {
     let RunRequest { manifest, placement, uid, one_off } = request;
     let key = &manifest.key;
-    if manifest.spec.restart.policy != RestartPolicy::Never {
-        let text = format!("{key}: a one-off run requires restart.policy: never");
+    if manifest.spec.restart.policy != RestartPolicy::Never || manifest.spec.cron.is_some() {
+        let text = format!("{key}: a one-off run requires restart.policy: never, and no cron");
         return Err(Rejection::Manifest(text));
     }
     let intent = Some(JournalEvent::CreateLambda { workload: key.clone(), uid: uid.clone() });

@@ -14,6 +14,7 @@ use crate::domain::coordinator::rollout::{self, NodeProgress};
 use crate::domain::coordinator::scheduler;
 use crate::domain::coordinator::view::{ClusterView, PlacedInstance};
 use crate::domain::ids::InstanceId;
+use crate::domain::report::UpdateState;
 use crate::domain::spec::Condition;
 
 /// Whether an instance stays or moves. The roles are ordered from the least to the most useful.
@@ -67,7 +68,10 @@ impl Slot {
             None => Condition::Running,
         };
         let is_ready =
-            placed.trusted_status().is_some_and(|status| status.met.contains(&condition));
+            placed.trusted_status().is_some_and(|status| match workload.manifest.spec.cron {
+                Some(_) => status.update == UpdateState::Verified,
+                None => status.met.contains(&condition),
+            });
         let is_lost = |after| !node.is_up() && timers.must_reschedule(name, after);
         let role = match workload.stored.replicas() {
             Some(_) if is_rejected(placed, assignment) => Role::Rejected,

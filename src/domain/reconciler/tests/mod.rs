@@ -34,6 +34,7 @@ mod control_plane;
 mod corrupt_journal;
 mod crash;
 mod crash_loop;
+mod cron;
 mod damaged_containers;
 mod delayed_exits;
 mod dependencies;

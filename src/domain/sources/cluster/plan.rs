@@ -121,12 +121,15 @@ pub(super) fn follow_releases(cx: &Cx) -> Vec<PendingChange> {
         }
         let stopped_locally = applied.is_some_and(|it| it.stopped_locally);
         let has_failed = workload.release_failure().is_some();
-        let action = match (record.desired, workload.stays_until_release()) {
-            (Desired::Running, false) => WorkloadAction::Stop,
-            (Desired::Stopped, true) if has_failed && !stopped_locally => WorkloadAction::Start,
+        changes.push(match (record.desired, workload.stays_until_release()) {
+            (Desired::Running, false) => {
+                PendingChange::Action(record.uid.clone(), WorkloadAction::Stop)
+            }
+            (Desired::Stopped, true) if has_failed && !stopped_locally => {
+                PendingChange::resume(&record.uid, &record.manifest)
+            }
             _ => continue,
-        };
-        changes.push(PendingChange::Action(record.uid.clone(), action));
+        });
         // The action would otherwise count as a local request.
         let assign = |it| PendingChange::Assign(record.uid.clone(), it, record.one_off);
         changes.extend(applied.cloned().map(assign));
@@ -366,9 +369,12 @@ impl<'a> Candidate<'a> {
         // `follow_releases` stops and starts a pruned member of a release.
         let stays = workload.stays_until_release() && old.pruned && !is_stopped;
         let should_run = (!wanted.stopped || stays) && !stopped_locally;
+        if should_run && is_stopped && !has_start {
+            self.changes.push(PendingChange::resume(&record.uid, &record.manifest));
+        }
         let actions = [
             (!should_run && !is_stopped, WorkloadAction::Stop),
-            (should_run && (has_start || is_stopped), WorkloadAction::Start),
+            (should_run && has_start, WorkloadAction::Start),
             (should_run && wanted.restarts > done.restarts, WorkloadAction::Restart),
             (should_run && wanted.rebuilds > done.rebuilds, WorkloadAction::Rebuild),
         ];

@@ -4,7 +4,7 @@
 use std::num::NonZeroU64;
 
 use super::policy;
-use crate::domain::record::NextStart;
+use crate::domain::record::{Desired, NextStart};
 use crate::domain::runtime::{EngineError, EngineErrorKind};
 use crate::domain::spec::Rerun;
 use crate::domain::timing::Context;
@@ -35,6 +35,9 @@ impl Workload {
         record.backoff.rejections = 0;
         if maybe_shutdown {
             record.runs.next_start = NextStart::Fresh;
+            if record.desired == Desired::Running {
+                record.request_cron_run();
+            }
             return;
         }
         let run = record.current.as_ref().and_then(|current| current.run.as_ref());

@@ -157,7 +157,11 @@ impl Workload {
     /// Handles a container that vanished before it ever ran. This counts as a failed attempt with
     /// backoff, because a container that is recreated immediately might vanish just as fast.
     fn on_vanished_before_start(&mut self, context: Context) {
-        if self.is_absent(Slot::Current) || self.retries_exhausted() || self.is_finished_one_off() {
+        if self.is_absent(Slot::Current)
+            || self.retries_exhausted()
+            || self.is_finished_one_off()
+            || self.is_between_runs()
+        {
             return;
         }
         let cause = "the container vanished before it ran".to_owned();
@@ -199,6 +203,7 @@ impl Workload {
                 self.back_off_after_run(context);
             } else {
                 self.persist.flush_now = true;
+                self.on_cron_run_ended(&exit);
                 // The workload will not be restarted, so reset the counts of earlier failed
                 // attempts.
                 self.record.edit().backoff.failures = 0;

@@ -70,12 +70,16 @@ impl Workload {
     pub fn has_failed(&self, context: Context) -> bool {
         let exit = self.record.runs.last_exit.as_ref();
         let has_succeeded = self.has_finished() && exit.is_some_and(Exit::succeeded);
-        self.will_not_restart(context) && !has_succeeded && !self.is_alive()
+        let is_scheduled = self.is_between_runs() && !self.retries_exhausted();
+        self.will_not_restart(context) && !has_succeeded && !is_scheduled && !self.is_alive()
     }
 
     /// Returns true if the workload has exited and its restart policy does not restart it, as with
-    /// a completed job.
+    /// a completed job. A scheduled job has finished whenever no run is due.
     pub fn has_finished(&self) -> bool {
+        if self.cron().is_some() {
+            return self.is_between_runs();
+        }
         self.record.runs.last_exit.as_ref().is_some_and(|exit| !self.restarts_after(exit))
     }
 

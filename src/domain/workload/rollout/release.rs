@@ -154,7 +154,7 @@ impl Workload {
         self.is_release_switching()
             && self.current_has_desired_spec()
             && self.record.current.as_ref().is_some_and(|current| current.stable)
-            && (has_succeeded || is_running)
+            && (has_succeeded || is_running || self.is_scheduled())
     }
 
     /// Returns true if the workload's own update has failed, which must now fail its release.

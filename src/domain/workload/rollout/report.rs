@@ -26,6 +26,10 @@ impl Workload {
         if record.desired != Desired::Running {
             return UpdateState::Stopped;
         }
+        // A rollout cannot wait for the runs of a scheduled job.
+        if self.is_scheduled() && self.release().is_none() {
+            return UpdateState::Verified;
+        }
         // A container with nothing to roll back to fails without a failed update. The error is
         // cleared by a new manifest, and once the container is stable again.
         let is_failure =

@@ -314,7 +314,10 @@ impl Workload {
         let interrupted = record.runs.last_exit.as_ref().is_some_and(Exit::forces_restart);
         let cannot_start =
             record.backoff.failures > 0 || self.blocked_on.is_some() || waited_for_port;
-        interrupted && !cannot_start && !self.may_be_running(Slot::Current)
+        interrupted
+            && !cannot_start
+            && !self.is_between_runs()
+            && !self.may_be_running(Slot::Current)
     }
 
     /// Reschedules a failed update whose retry time is from an earlier boot. It gets the shortest

@@ -82,6 +82,12 @@ impl Workload {
         }
     }
 
+    /// Completes the update of a scheduled job without starting its new container.
+    pub fn promote_unstarted(&mut self) {
+        self.promote();
+        self.accept_scheduled_container();
+    }
+
     /// Makes an update's new container the current one, and keeps the old container for rollback.
     /// If the old container came from an update that was not stable yet, the earlier rollback
     /// target is kept instead.

@@ -7,6 +7,7 @@ mod alerts;
 mod backups;
 mod commands;
 mod coordinators;
+mod cron;
 mod dependencies;
 pub mod harness;
 mod identity;

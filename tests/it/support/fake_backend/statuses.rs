@@ -30,6 +30,7 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
         source: Source::Local,
         instance: None,
         is_one_off: false,
+        cron: None,
         desired: Desired::Running,
         generation: 1,
         observed_generation: 1,

@@ -92,6 +92,9 @@ const RUNNING: &[Row] = &[
     (STOPS_ON_SUCCESS, "exited with 0", |p| exited(p, 0)),
     (RESTARTS_ON_FAILURE, "exited with an error", |p| exited(p, 1)),
     (NEVER, "exited with an error", |p| exited(p, 1)),
+    (STOPS_ON_SUCCESS, "a scheduled job has not run yet", |p| scheduled(p, None)),
+    (STOPS_ON_SUCCESS, "a scheduled job has succeeded", |p| scheduled(p, Some(0))),
+    (NEVER, "a scheduled job has failed", |p| scheduled(p, Some(1))),
     (RESTARTS_ON_FAILURE, "in a crash loop, with `stuck: retry`", |p| {
         crash_looping(p, CrashLoopPolicy::Retry)
     }),

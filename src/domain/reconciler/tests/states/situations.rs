@@ -146,6 +146,19 @@ pub(super) fn update_blocked_by_dependent(policy: RestartPolicy) -> World {
     world
 }
 
+/// Returns a test world in which `w` is a scheduled job whose last run, if any, exited with `code`.
+pub(super) fn scheduled(policy: RestartPolicy, code: Option<i32>) -> World {
+    use crate::domain::reconciler::tests::cron::{MIDNIGHT, schedule};
+    let mut world = World::new();
+    world.jump_to(MIDNIGHT);
+    world.apply(&[&base_manifest(policy, |spec| schedule(spec, "30 2 * * *"))]);
+    if let Some(code) = code {
+        world.request_action("w", WorkloadAction::Start);
+        world.exit("w", code);
+    }
+    world
+}
+
 pub(super) fn waiting_for_window(policy: RestartPolicy) -> World {
     let mut world = running(policy);
     world.feed(Event::ClockSet);
