@@ -664,6 +664,23 @@ paths:
             Remove previously applied workloads of the same applications that are not in the
             manifests.
           schema: {type: boolean}
+        - name: keep
+          in: query
+          example: shop/debug
+          description: Workloads that `prune` does not remove, separated by commas.
+          schema: {type: string}
+        - name: recreate
+          in: query
+          example: shop/other
+          description: >-
+            Applied workloads that get a new container even if nothing has changed, separated by
+            commas.
+          schema: {type: string}
+        - name: rerun
+          in: query
+          example: false
+          description: With `start`, also run the jobs that have succeeded again.
+          schema: {type: boolean}
         - name: start
           in: query
           example: false
@@ -2737,6 +2754,11 @@ paths:
             Remove previously applied workloads of the same applications that are not in the
             manifests.
           schema: {type: boolean}
+        - name: keep
+          in: query
+          example: shop/debug
+          description: Workloads that `prune` does not remove, separated by commas.
+          schema: {type: string}
         - name: start
           in: query
           example: false

@@ -240,7 +240,8 @@ fn apply_workloads(query: &mut Query) -> ApiResult<Route> {
     let (options, overcommit) = (query::apply(query)?, query.flag("overcommit")?);
     let image_choice = if query.flag("pull")? { ImageChoice::Pull } else { ImageChoice::Local };
     let atomic = query.flag("atomic")?;
-    Ok(Unary(Apply(ApplyOptions { atomic, overcommit, image_choice, ..options })))
+    let (recreate, rerun) = (query::workload_keys(query, "recreate")?, query.flag("rerun")?);
+    Ok(Unary(Apply(ApplyOptions { recreate, rerun, atomic, overcommit, image_choice, ..options })))
 }
 
 /// Returns the allowed methods and the route for the path `segments` of a request that concerns

@@ -83,6 +83,9 @@ pub(crate) enum Command {
 // The commands that talk to a running agent.
 #[derive(Subcommand)]
 pub(crate) enum ClientCommand {
+    Up(deploy::up::Args),
+    Down(lifecycle::delete::DownArgs),
+    Pull(deploy::pull::Args),
     #[command(visible_alias = "apply")]
     Deploy(deploy::Args),
     Build(build::Args),
@@ -149,6 +152,9 @@ pub(crate) enum ClientCommand {
 impl ClientCommand {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         match self {
+            Self::Up(args) => args.run(cx),
+            Self::Down(args) => args.run(cx),
+            Self::Pull(args) => args.run(cx),
             Self::Deploy(args) => args.run(cx),
             Self::Build(args) => args.run(cx),
             Self::Diff(args) => args.run(cx),
@@ -247,8 +253,6 @@ pub(crate) fn parse(
 /// or for a cluster command under the wrong parent.
 fn equivalent_command(first: &str, second: &str) -> Option<&'static str> {
     match (first, second) {
-        ("up", _) => Some("deploy"),
-        ("down", _) => Some("delete"),
         ("logout", _) => Some("bargee context rm"),
         ("cluster" | "node", "join") => Some("bargee join"),
         ("cluster", "token") => Some("bargee node token"),
@@ -269,6 +273,7 @@ fn check_cluster_flag(matches: &ArgMatches) -> Result<(), String> {
 fn validate(command: &Command, format: Option<Format>) -> Result<(), String> {
     match command {
         Command::Client(ClientCommand::Logs(args)) => args.validate()?,
+        Command::Client(ClientCommand::Up(args)) => args.validate(format)?,
         Command::Client(ClientCommand::Debug(command)) => command.validate(format)?,
         _ => {}
     }

@@ -2,18 +2,19 @@
 //! `bargee delete` makes before it removes one.
 //!
 //! A check is skipped if its request fails, because a deploy must work while the container engine
-//! is unreachable.
+//! is unreachable. Nothing is pruned without the list of workloads, though.
 
 use std::collections::BTreeSet;
 
 use super::context::Context;
 use super::error::{CliError, Exit, Result};
+use super::input::Manifests;
+use super::project::Membership;
 use super::scope::Scope;
 use super::volumes;
 use crate::api::http::query::encode;
 use crate::api::wire::{Applied, DesiredState, List, Volume, Workload};
 use crate::compose::Project;
-use crate::domain::ids::Source;
 use crate::domain::spec::ambiguity::project_conflict_message;
 use crate::manifest;
 
@@ -59,17 +60,18 @@ pub(crate) fn reject_other_project<'a>(
     Ok(())
 }
 
-/// Warns about the workloads of the project's application that `deploy --prune` would remove.
+/// Warns about the workloads of the project's application that the option `flag` would remove.
 pub(crate) fn warn_about_orphans(
     cx: &mut Context,
     scope: &Scope,
     project: &Project,
     applied: &Applied,
+    flag: &str,
 ) {
     let mut workloads = scope.list(cx).unwrap_or_default();
     workloads.retain(|workload| {
-        workload.application == project.application
-            && (scope.is_cluster() || workload.source == Source::Local.as_str())
+        let membership = Membership::of(workload, &project.services, scope);
+        matches!(membership, Membership::Selected | Membership::Orphan)
             && !workload.one_off
             && workload.desired_state != DesiredState::Deleted
             && applied.items.iter().all(|item| item.key != workload.key())
@@ -77,9 +79,49 @@ pub(crate) fn warn_about_orphans(
     let orphans: BTreeSet<String> = workloads.iter().map(Workload::key).collect();
     if !orphans.is_empty() {
         cx.io.warn(&format!(
-            "found workloads that are not in the Compose files or their active profiles: {}; \
-             deploy with --prune to remove them",
+            "found workloads that are not in the Compose files: {}; add {flag} to remove them",
             Vec::from_iter(orphans).join(", ")
         ));
     }
+}
+
+/// What a deploy removes of the workloads that are not in its manifests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Prune {
+    Nothing,
+    /// The replicas that the deployed services no longer have.
+    Replicas,
+    /// All, except for the services of the Compose project that are not being deployed.
+    Orphans,
+}
+
+/// Returns the query parameters that make an apply of `manifests` remove what `prune` says.
+pub(crate) fn prune_query(
+    cx: &mut Context,
+    scope: &Scope,
+    manifests: &Manifests,
+    prune: Prune,
+) -> Result<String> {
+    let Some(project) = manifests.project().filter(|_| prune != Prune::Nothing) else {
+        return Ok(format!("prune={}", prune == Prune::Orphans));
+    };
+    let (mut keep, mut has_surplus) = (BTreeSet::new(), false);
+    let has_native_files = manifests.texts().count() > 1;
+    for workload in scope.list(cx).map_err(|error| scope.error(error))? {
+        let is_kept = match Membership::of(&workload, &project.services, scope) {
+            Membership::Selected => {
+                has_surplus |= !project.workloads.contains(&workload.key());
+                false
+            }
+            Membership::Unselected => true,
+            Membership::Orphan => prune == Prune::Replicas,
+            Membership::Foreign => prune == Prune::Replicas && has_native_files,
+        };
+        keep.extend(is_kept.then(|| workload.key()));
+    }
+    Ok(match Vec::from_iter(keep).join(",") {
+        _ if prune == Prune::Replicas && !has_surplus => "prune=false".to_owned(),
+        keep if keep.is_empty() => "prune=true".to_owned(),
+        keep => format!("prune=true&keep={}", encode(&keep)),
+    })
 }

@@ -16,7 +16,7 @@ use super::output::diagnostics;
 use super::scope::Scope;
 use super::{manifest_files, volumes};
 use crate::api::wire::{Applied, ApplyBody, ApplyFile};
-use crate::compose::{self, Project};
+use crate::compose::{self, Project, Selection, ServiceNames};
 use crate::domain::dependencies::cycle;
 use crate::domain::ids::EngineKind;
 use crate::domain::spec::{ValidationError, WorkloadManifest};
@@ -43,9 +43,16 @@ pub(crate) struct InputArgs {
     /// Compose profile to enable (repeatable) [default: $COMPOSE_PROFILES]
     #[arg(long = "profile", value_name = "NAME")]
     profiles: Vec<String>,
+    #[arg(skip)]
+    selection: Selection,
 }
 
 impl InputArgs {
+    /// Limits the Compose project to the services that a command names.
+    pub(crate) fn select(&mut self, selection: Selection) {
+        self.selection = selection;
+    }
+
     /// Reads the input files, and translates all Compose files among them to manifests as one
     /// project. Prints any warnings from the translation.
     pub(crate) fn read(&self, io: &mut Io, scope: &Scope) -> Result<Manifests> {
@@ -85,9 +92,10 @@ impl InputArgs {
             false => Manifests { files, project: None }.validate(io, scope, None)?,
         };
         if let Some(input) = input {
-            let keys = compose::workload_keys(&input);
-            let (project, services) = keys.map_err(|errors| invalid(&errors, &input.files, io))?;
-            (contents.project, contents.services) = (Some(project), services);
+            let outline = compose::outline(&input);
+            let outline = outline.map_err(|errors| invalid(&errors, &input.files, io))?;
+            (contents.project, contents.services) = (Some(outline.name), outline.workloads);
+            contents.service_names = outline.services;
             contents.workloads.extend_from_slice(&contents.services);
         }
         Ok(contents)
@@ -102,32 +110,37 @@ impl InputArgs {
             let message = "'--file' and '--env-file' cannot both read standard input";
             return Err(CliError::new(Exit::Usage, message));
         }
-        let files = manifest_files::read(&self.paths()?, io.stdin)?.files.into_iter();
+        let mut input = compose::Input {
+            project_name: self.project_name.clone(),
+            env_files: self.env_files.clone(),
+            profiles: self.profiles.clone(),
+            selection: self.selection.clone(),
+            environment: io.env.iter().cloned().collect(),
+            ..Default::default()
+        };
+        input.use_env_files_variable();
+        let files = manifest_files::read(&self.paths(&input)?, io.stdin)?.files.into_iter();
         let (files, native): (Vec<File>, Vec<File>) = files
             .map(|file| (file.name, file.text))
             .partition(|(_, text)| compose::is_compose(text));
         let Some((first, _)) = files.first() else {
             return self.reject_compose_options().map(|()| (native, None));
         };
-        let input = compose::Input {
-            directory: directory_of(Path::new(first))?,
-            project_name: self.project_name.clone(),
-            env_files: self.env_files.clone(),
-            profiles: self.profiles.clone(),
-            environment: io.env.iter().cloned().collect(),
-            files,
-            is_cluster: false,
-        };
+        input.directory = directory_of(Path::new(first))?;
+        input.files = files;
+        if self.files.is_empty() {
+            input.add_current_env_file();
+        }
         Ok((native, Some(input)))
     }
 
-    /// Returns the paths given with `-f`, or else the Compose files in the current directory.
-    fn paths(&self) -> Result<Vec<PathBuf>> {
+    /// Returns the paths given with `-f`, or else the default Compose files of `input`.
+    fn paths(&self, input: &compose::Input) -> Result<Vec<PathBuf>> {
         if self.files.iter().filter(|file| file.as_os_str() == "-").count() > 1 {
             return Err(CliError::new(Exit::Usage, "'-f -' can only be used once"));
         }
         let paths = match self.files.is_empty() {
-            true => compose::default_files(Path::new("")),
+            true => input.find_files(),
             false => self.files.clone(),
         };
         if paths.is_empty() {
@@ -142,6 +155,9 @@ impl InputArgs {
             ("--project-name", self.project_name.is_some()),
             ("--env-file", !self.env_files.is_empty()),
             ("--profile", !self.profiles.is_empty()),
+            ("SERVICE", !self.selection.services.is_empty()),
+            ("--scale", !self.selection.scale.is_empty()),
+            ("--pull", self.selection.pull_policy.is_some()),
         ];
         let Some((name, _)) = options.iter().find(|(_, is_given)| *is_given) else { return Ok(()) };
         let message = format!("'{name}' only applies to Compose files, and none was given");
@@ -186,6 +202,9 @@ pub(crate) struct Contents {
     /// The `workloads` that come from Compose files.
     #[serde(skip)]
     pub(crate) services: Vec<String>,
+    /// All services of the Compose project.
+    #[serde(skip)]
+    pub(crate) service_names: ServiceNames,
     /// The name of the Compose project, if there is one.
     #[serde(skip)]
     pub(crate) project: Option<String>,
@@ -256,6 +275,7 @@ impl Manifests {
         Ok(Contents {
             workloads: keys().map(ToString::to_string).collect(),
             services: self.project.as_ref().map(|it| it.workloads.clone()).unwrap_or_default(),
+            service_names: self.project.as_ref().map(|it| it.services.clone()).unwrap_or_default(),
             project: workloads.iter().rev().find_map(|it| it.compose_project()).map(str::to_owned),
             other_objects,
             volumes,

@@ -6,8 +6,8 @@
 //!
 //! Each module imports only from those to its left:
 //! `text` < `style` < `error` < `io` < `output`, `client`, `manifest_files`, `contexts` < `global`
-//! < `context` < `scope`, `application` < `input`, `volumes`, `wait` < `build` < `commands`
-//! < `args`.
+//! < `context` < `scope`, `application` < `volumes` < `project`, `input`, `wait` < `build`
+//! < `commands` < `args`.
 
 mod application;
 mod args;
@@ -23,6 +23,7 @@ mod input;
 mod io;
 mod manifest_files;
 mod output;
+mod project;
 mod scope;
 mod style;
 mod text;

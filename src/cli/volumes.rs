@@ -45,6 +45,19 @@ pub(crate) fn left_behind(cx: &mut Context, before: &[Workload]) -> Result<Vec<V
     Ok(volumes)
 }
 
+/// Adds the existing volumes whose engine name is in `names` to `volumes`.
+pub(crate) fn with_named(
+    cx: &mut Context,
+    mut volumes: Vec<Volume>,
+    names: &BTreeSet<String>,
+) -> Result<Vec<Volume>> {
+    cx.client.set_timeout_ms(limits::CLI_ENGINE_TIMEOUT_MS);
+    let all = cx.get::<List<Volume>>("/v1/volumes")?.items;
+    volumes.retain(|volume| !names.contains(&volume.engine_name));
+    volumes.extend(all.into_iter().filter(|volume| names.contains(&volume.engine_name)));
+    Ok(volumes)
+}
+
 /// Returns a workload's manifest, or `None` if the agent did not send it.
 pub(crate) fn manifest_of(workload: &Workload) -> Option<WorkloadManifest> {
     manifest::parse_stored(workload.manifest.as_ref()?.get()).ok()

@@ -1,5 +1,6 @@
 //! Finds and reads the files of a Compose project on disk.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::FileTypeExt;
@@ -39,6 +40,13 @@ pub fn default_files(directory: &Path) -> Vec<PathBuf> {
         |names: [&str; 4]| names.into_iter().map(|name| directory.join(name)).find(may_exist);
     let Some(main) = find(MAIN_FILES) else { return Vec::new() };
     [main].into_iter().chain(find(OVERRIDE_FILES)).collect()
+}
+
+/// Returns the paths in the variable `COMPOSE_FILE`, split at `COMPOSE_PATH_SEPARATOR`.
+pub fn listed_in(variables: &BTreeMap<String, String>) -> Vec<PathBuf> {
+    let get = |name: &str| variables.get(name).map(String::as_str).filter(|it| !it.is_empty());
+    let (list, separator) = (get("COMPOSE_FILE"), get("COMPOSE_PATH_SEPARATOR").unwrap_or(":"));
+    list.unwrap_or_default().split(separator).filter(|it| !it.is_empty()).map(Into::into).collect()
 }
 
 /// Reads a regular file. Reads at most one byte past the size limit, so that the caller can detect

@@ -12,6 +12,7 @@ use crate::domain::spec::ValidationError;
 use crate::manifest;
 use crate::os::links::ResolvedPath;
 use crate::os::writable_mounts::WritableMounts;
+use crate::util::dotenv;
 use crate::util::text::FileLine;
 use crate::yaml::field::Field;
 use crate::yaml::{self, Diagnostics, Value};
@@ -19,12 +20,14 @@ use crate::yaml::{self, Diagnostics, Value};
 mod convert;
 mod files;
 mod load;
+mod services;
 mod source_map;
 
 pub use convert::{Build, BuildPolicy};
 pub use files::{ReadFile, default_file_names, default_files, read_file};
 pub use load::clean_path;
 use load::{Loaded, Loader};
+pub use services::{Related, Selection, ServiceNames};
 use source_map::SourceMap;
 
 /// The key of a service or a project that holds fields of a native manifest.
@@ -44,6 +47,8 @@ pub struct Input {
     pub env_files: Vec<PathBuf>,
     /// The active profiles. The default is `COMPOSE_PROFILES`.
     pub profiles: Vec<String>,
+    /// The services to translate.
+    pub selection: Selection,
     /// Variables that take precedence over those in the env files.
     pub environment: BTreeMap<String, String>,
     /// True if the project is deployed to a cluster. Its secrets and env files then become
@@ -51,13 +56,54 @@ pub struct Input {
     pub is_cluster: bool,
 }
 
+impl Input {
+    /// Takes the env files from `COMPOSE_ENV_FILES`, unless some are set.
+    pub fn use_env_files_variable(&mut self) {
+        if let Some(list) = self.environment.get("COMPOSE_ENV_FILES")
+            && self.env_files.is_empty()
+        {
+            self.env_files = list.split(',').filter(|it| !it.is_empty()).map(Into::into).collect();
+        }
+    }
+
+    /// Returns the Compose files of a command without `-f`: those in `COMPOSE_FILE`, which may be
+    /// set in an env file, or else the default files of the current directory.
+    pub fn find_files(&self) -> Vec<PathBuf> {
+        let (default, mut variables) = ([PathBuf::from(".env")], BTreeMap::new());
+        let lookup = |name: &str| self.environment.get(name).cloned();
+        // The loader reports the errors in these files. A pipe can be read only once, and is left
+        // to it.
+        for path in if self.env_files.is_empty() { default.as_slice() } else { &self.env_files } {
+            let bytes = read_file(path).unwrap_or_default();
+            let _ = dotenv::parse_into(&String::from_utf8_lossy(&bytes), &lookup, &mut variables);
+        }
+        variables.extend(self.environment.clone());
+        let listed = files::listed_in(&variables);
+        if listed.is_empty() { default_files(Path::new("")) } else { listed }
+    }
+
+    /// Lets the current directory's `.env` override the project's, if `COMPOSE_FILE` has led to
+    /// another directory and no env files are set.
+    pub fn add_current_env_file(&mut self) {
+        if self.env_files.is_empty() && std::env::current_dir().is_ok_and(|it| it != self.directory)
+        {
+            self.env_files = vec![self.directory.join(".env"), ".env".into()];
+            self.env_files.retain(|path| path.is_file());
+        }
+    }
+}
+
 /// A Compose project, translated to bargee manifests.
 #[derive(Debug)]
 pub struct Project {
     /// The application that the project's workloads belong to.
     pub application: String,
-    /// The project's workloads as `application/name`.
+    /// The workloads of the selected services as `application/name`.
     pub workloads: Vec<String>,
+    /// The `workloads` whose service is named in [`Selection::services`].
+    pub named: Vec<String>,
+    /// All services of the project.
+    pub services: ServiceNames,
     /// The generated manifests as YAML text. They have not been validated.
     pub manifests: String,
     /// How to build the images of the services that have a `build` section.
@@ -150,10 +196,12 @@ pub fn read_with(input: &Input, read_file: ReadFile<'_>) -> Result<Project, Vec<
     let loaded = loader.load(input).and_then(|loaded| loader.resolve_environment(loaded));
     let Loader { source_map, errors, mut warnings, has_local_paths, .. } = loader;
     let errors = RefCell::new(errors);
-    let workloads = loaded.as_ref().map(keys_of).unwrap_or_default();
+    let Outline { workloads, services, .. } = loaded.as_ref().map(Outline::of).unwrap_or_default();
+    let is_named = |name: &str| input.selection.services.iter().any(|named| named == name);
+    let named = loaded.as_ref().map(|loaded| keys_of(loaded, is_named)).unwrap_or_default();
     let converted = loaded.and_then(|loaded| {
         let (root, secrets) = (Field::root(&loaded.root, &errors), loaded.secrets.as_ref());
-        convert::convert(&root, &loaded.name, secrets, &mut warnings)
+        convert::convert(&root, &loaded.name, &loaded.unselected, secrets, &mut warnings)
     });
     let errors = errors.into_inner();
     let Some(converted) = converted.filter(|_| errors.is_empty()) else {
@@ -162,6 +210,8 @@ pub fn read_with(input: &Input, read_file: ReadFile<'_>) -> Result<Project, Vec<
     Ok(Project {
         application: converted.application.to_string(),
         workloads,
+        named,
+        services,
         manifests: converted.manifests,
         builds: converted.builds,
         warnings: source_map.locate_all(warnings),
@@ -172,21 +222,44 @@ pub fn read_with(input: &Input, read_file: ReadFile<'_>) -> Result<Project, Vec<
     })
 }
 
-/// Returns the name of a Compose project, and its workloads as `application/name`. Unlike [`read`],
-/// this works even if a service cannot be translated or its `env_file` is missing.
+/// The names in a Compose project.
+#[derive(Debug, Default)]
+pub struct Outline {
+    /// The project's name.
+    pub name: String,
+    /// The workloads of the selected services as `application/name`.
+    pub workloads: Vec<String>,
+    /// All services of the project.
+    pub services: ServiceNames,
+}
+
+impl Outline {
+    fn of(loaded: &Loaded) -> Self {
+        let is_selected = |name: &str| !loaded.unselected.contains(name);
+        let label = |name: &str| Some(convert::dns_label(name).ok()?.to_string());
+        let all = loaded.services.iter().filter_map(|name| Some((label(name)?, is_selected(name))));
+        let application = label(&loaded.name).unwrap_or_default();
+        let services = ServiceNames { application, selected: all.collect() };
+        Self { name: loaded.name.clone(), workloads: keys_of(loaded, is_selected), services }
+    }
+}
+
+/// Returns the names in a Compose project. Unlike [`read`], this works even if a service cannot be
+/// translated or its `env_file` is missing.
 ///
 /// # Errors
 /// Returns the errors that prevent the Compose files from being merged.
-pub fn workload_keys(input: &Input) -> Result<(String, Vec<String>), Vec<ValidationError>> {
+pub fn outline(input: &Input) -> Result<Outline, Vec<ValidationError>> {
     let mut read_file = |path: &Path| files::read_file_or_pipe(path, &input.env_files);
     let mut loader = Loader::new(&mut read_file);
-    let Some(loaded) = loader.load(input) else {
-        return Err(loader.source_map.locate_all(loader.errors));
-    };
-    Ok((loaded.name.clone(), keys_of(&loaded)))
+    match loader.load(input) {
+        Some(loaded) => Ok(Outline::of(&loaded)),
+        None => Err(loader.source_map.locate_all(loader.errors)),
+    }
 }
 
-fn keys_of(loaded: &Loaded) -> Vec<String> {
+/// Returns the workloads of the enabled services that `is_included` accepts.
+fn keys_of(loaded: &Loaded, is_included: impl Fn(&str) -> bool) -> Vec<String> {
     let ignored_errors = RefCell::default();
-    convert::workload_keys(&Field::root(&loaded.root, &ignored_errors), &loaded.name)
+    convert::workload_keys(&Field::root(&loaded.root, &ignored_errors), &loaded.name, is_included)
 }

@@ -29,6 +29,11 @@ pub fn on(signals: &[i32], handler: impl Fn(i32) + Send + 'static) -> io::Result
     thread::spawn("signals", move || signals.forever().for_each(handler)).map(drop)
 }
 
+/// Ends the process as `signal` would without a handler.
+pub fn terminate_by(signal: i32) {
+    let _ = signal_hook::low_level::emulate_default_handler(signal);
+}
+
 /// Returns a channel that receives the first SIGTERM or SIGINT, for a program that has to clean up
 /// before it exits. A second signal terminates the process as if no handler were installed.
 pub fn first_stop_signal() -> io::Result<Receiver<i32>> {

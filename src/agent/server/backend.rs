@@ -271,7 +271,17 @@ impl Commands for AgentBackend {
         let host_listeners = self.find_listeners(&workloads);
         let replaced_paths = self.check_mounts(&workloads);
         let manifests: Vec<_> = workloads.into_iter().map(Arc::new).collect();
-        let ApplyOptions { dry_run, prune, start, atomic, overcommit, image_choice } = options;
+        let ApplyOptions {
+            dry_run,
+            prune,
+            keep,
+            recreate,
+            rerun,
+            start,
+            atomic,
+            overcommit,
+            image_choice,
+        } = options;
         let found = Found { replaced_paths, ..outdated::find(&self.context, self, &manifests) };
         let secrets = match dry_run {
             true => self.context.secret_versions(&secrets),
@@ -290,6 +300,9 @@ impl Commands for AgentBackend {
             uids,
             dry_run,
             prune,
+            keep,
+            recreate,
+            rerun,
             start,
             atomic,
             overcommit,

@@ -352,6 +352,13 @@ pub struct ApplyOptions {
     /// Remove previously deployed workloads that belong to the applications in the manifests but
     /// are no longer listed in them.
     pub prune: bool,
+    /// The workloads that `prune` does not remove.
+    pub keep: BTreeSet<WorkloadKey>,
+    /// The workloads that get a new container even if nothing has changed. Not supported in a
+    /// cluster.
+    pub recreate: BTreeSet<WorkloadKey>,
+    /// With `start`, also run the jobs that have succeeded again. Not supported in a cluster.
+    pub rerun: bool,
     /// Also start stopped workloads. On a single device, also retry failed workloads and updates.
     pub start: bool,
     /// Make the updates within each application succeed or fail together, as a cluster always does.

@@ -1,9 +1,11 @@
 //! Parses the query parameters that the local routes and the routes of the cluster share.
 
+use std::collections::BTreeSet;
+
 use crate::api::backend::ApplyOptions;
 use crate::api::error::{ApiError, ApiResult};
 use crate::api::http::query::Query;
-use crate::domain::ids::DnsLabel;
+use crate::domain::ids::{DnsLabel, WorkloadKey};
 use crate::domain::record::OneOffRun;
 use crate::domain::time::Millis;
 
@@ -125,7 +127,17 @@ pub(super) fn log_lines(name: &str, query: &mut Query) -> ApiResult<LogsQuery> {
 /// cluster does not have.
 pub(super) fn apply(query: &mut Query) -> ApiResult<ApplyOptions> {
     let (dry_run, prune) = (query.flag("dryRun")?, query.flag("prune")?);
-    Ok(ApplyOptions { dry_run, prune, start: query.flag("start")?, ..ApplyOptions::default() })
+    let (keep, start) = (workload_keys(query, "keep")?, query.flag("start")?);
+    Ok(ApplyOptions { dry_run, prune, keep, start, ..ApplyOptions::default() })
+}
+
+/// Returns the workloads that the parameter `name` lists.
+pub(super) fn workload_keys(
+    query: &mut Query,
+    name: &'static str,
+) -> ApiResult<BTreeSet<WorkloadKey>> {
+    let parse = |text: &str| text.split(',').map(|key| WorkloadKey::parse(key).ok()).collect();
+    Ok(query.parse(name, "a list such as shop/web,shop/db", parse)?.unwrap_or_default())
 }
 
 /// Returns the options of a one-off run, and the ID that makes retries of the request idempotent.

@@ -1,11 +1,15 @@
 //! Implements `bargee deploy`, which creates or updates workloads from manifests.
 
+pub(crate) mod pull;
+pub(crate) mod up;
+
 use std::collections::BTreeSet;
 
 use super::image;
+use crate::api::http::query::encode;
 use crate::api::wire::{Accepted, Applied, Change, TaskState};
 use crate::cli::build::BuildArgs;
-use crate::cli::compose_checks;
+use crate::cli::compose_checks::{self, Prune};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Result};
 use crate::cli::global::parse_duration;
@@ -36,8 +40,8 @@ With --wait, a workload is ready when it has run for 5s (and is healthy, if its 
 health check), has succeeded, or was stopped by request. An update is ready only when its \
 rollout is complete, which takes 30s by default; if it fails, the command exits with 1. With \
 --wait-for=running, an update is ready like any other workload, and may be rolled back afterward. \
-The wait fails early if a dependency cannot be met. Models and knowledge bases in the manifests \
-are awaited first, and their download counts toward TIME.
+The wait fails early if a workload is unhealthy or a dependency cannot be met. Models and \
+knowledge bases in the manifests are awaited first, and their download counts toward TIME.
 
 With --cluster, --node or --selector is the placement of manifests that have none, and an update \
 is released in batches of nodes. --batch, --soak and the like override spec.rollout. --wait \
@@ -98,46 +102,86 @@ pub(crate) struct Args {
     rollout: RolloutArgs,
 }
 
+/// What `bargee up` adds to a deploy.
+#[derive(Default)]
+struct Additions {
+    /// True to remove surplus replicas, and to run the jobs that have succeeded again.
+    is_up: bool,
+    /// The workloads that get a new container even if nothing has changed.
+    recreate: Vec<String>,
+}
+
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
+        let manifests = self.input.read_for_agent(cx, &self.placement.scope())?;
+        let applied = self.apply(cx, &manifests, &Additions::default())?;
+        if self.wait.is_none() && self.wait_for.is_none() {
+            return Ok(());
+        }
+        self.wait(cx, &applied, self.wait_for.unwrap_or_default(), self.wait.flatten())
+    }
+
+    /// Sends the manifests to the agent, and prints what has changed.
+    fn apply(
+        &self,
+        cx: &mut Context,
+        manifests: &Manifests,
+        additions: &Additions,
+    ) -> Result<Applied> {
         let scope = self.placement.scope();
-        let manifests = self.input.read_for_agent(cx, &scope)?;
         if let Some(project) = manifests.project().filter(|_| !scope.is_cluster()) {
             compose_checks::reject_volumes_in_use(cx, project)?;
         }
+        let prune = match (self.prune, additions.is_up) {
+            (true, _) => Prune::Orphans,
+            (false, true) => Prune::Replicas,
+            (false, false) => Prune::Nothing,
+        };
+        let mut query = compose_checks::prune_query(cx, &scope, manifests, prune)?;
+        if additions.is_up && !scope.is_cluster() {
+            query += &format!("&rerun=true&recreate={}", encode(&additions.recreate.join(",")));
+        }
+        let preview_path = self.path(true, &query);
         if self.prune && !self.dry_run {
-            let preview = manifests.apply(cx, &self.path(true))?;
+            let preview = manifests.apply(cx, &preview_path)?;
             for item in preview.items.iter().filter(|item| item.change == Change::Removed) {
                 cx.io.note(&format!("{} will be removed: it is not in the manifests", item.key));
             }
         }
         if !self.dry_run {
-            self.build.run(cx, &manifests, &scope)?;
+            self.build.run(cx, manifests, &scope)?;
         }
         if !self.dry_run && !scope.is_cluster() {
-            self.pull_images(cx, &manifests)?;
+            self.pull_images(cx, manifests, &preview_path)?;
         }
-        let applied = manifests.apply(cx, &self.path(self.dry_run))?;
+        let applied = manifests.apply(cx, &self.path(self.dry_run, &query))?;
         self.print_changes(cx, &applied)?;
         changes::print_warnings(cx.io, &applied, scope.flag());
         if let Some(project) = manifests.project().filter(|_| !self.prune) {
-            compose_checks::warn_about_orphans(cx, &scope, project, &applied);
+            let flag = if additions.is_up { "--remove-orphans" } else { "--prune" };
+            compose_checks::warn_about_orphans(cx, &scope, project, &applied, flag);
         }
-        if self.wait.is_none() && self.wait_for.is_none() {
-            return Ok(());
-        }
-        let (wait_for, start_ms) = (self.wait_for.unwrap_or_default(), cx.io.clock.now_ms());
-        let timeout = self.wait.flatten();
-        if scope.is_cluster() {
+        Ok(applied)
+    }
+
+    fn wait(
+        &self,
+        cx: &mut Context,
+        applied: &Applied,
+        wait_for: WaitFor,
+        timeout: Option<Millis>,
+    ) -> Result {
+        let start_ms = cx.io.clock.now_ms();
+        if self.placement.scope().is_cluster() {
             return wait_for_staged_rollouts(cx, &applied.items, wait_for, start_ms, timeout);
         }
-        wait_for_items(cx, &applied, start_ms, timeout.unwrap_or(Millis(limits::DEPLOY_WAIT_MS)))?;
+        wait_for_items(cx, applied, start_ms, timeout.unwrap_or(Millis(limits::DEPLOY_WAIT_MS)))?;
         wait_for_rollouts(cx, &applied.items, wait_for, start_ms, timeout)
     }
 
     /// Pulls the images of the workloads that would keep their container, so that the agent sees
     /// which have changed. The agent pulls the images of the other workloads itself.
-    fn pull_images(&self, cx: &mut Context, manifests: &Manifests) -> Result {
+    fn pull_images(&self, cx: &mut Context, manifests: &Manifests, preview_path: &str) -> Result {
         let mut workloads = manifests.workloads();
         workloads.retain(|workload| match workload.spec.pull {
             PullPolicy::Always => true,
@@ -147,7 +191,7 @@ impl Args {
         if workloads.is_empty() {
             return Ok(());
         }
-        let preview = manifests.apply(cx, &self.path(true))?.items.into_iter();
+        let preview = manifests.apply(cx, preview_path)?.items.into_iter();
         let kept =
             preview.filter(|item| !matches!(item.change, Change::Created | Change::Replaced));
         let kept: BTreeSet<_> = kept.map(|item| item.key).collect();
@@ -171,13 +215,14 @@ impl Args {
         Ok(())
     }
 
-    fn path(&self, dry_run: bool) -> String {
-        let Self { prune, start, overcommit, .. } = self;
+    /// Returns the path of the apply request. `query` has the parameters that name workloads.
+    fn path(&self, dry_run: bool, query: &str) -> String {
+        let Self { start, overcommit, .. } = self;
         let overcommit = if *overcommit { "&overcommit=true" } else { "" };
         let pull = if self.pull { "&pull=true" } else { "" };
         let atomic = if self.atomic { "&atomic=true" } else { "" };
         let removal = if self.allow_removal { "&allowRemoval=true" } else { "" };
-        let query = format!("dryRun={dry_run}&prune={prune}&start={start}{overcommit}{pull}");
+        let query = format!("dryRun={dry_run}&{query}&start={start}{overcommit}{pull}");
         let query = query + &self.rollout.query();
         self.placement.path(&format!("/v1/deploy/microservices:apply?{query}{atomic}{removal}"))
     }

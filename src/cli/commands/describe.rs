@@ -11,6 +11,7 @@ use crate::cli::client::{Request, stream_error, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{ErrorCollector, Result};
 use crate::cli::output::table::severity_color;
+use crate::cli::project;
 use crate::cli::scope::Scope;
 use crate::cli::style::Color;
 use crate::cli::text::{self, join_nonempty};
@@ -45,7 +46,7 @@ fn line(label: &'static str, value: impl Into<String>) -> Field {
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let (mut workloads, mut errors) = (Vec::new(), ErrorCollector::new(cx.io.stderr_style()));
-        for name in &self.names {
+        for name in &project::resolve(cx, &self.scope, &self.names)? {
             match self.scope.instances(cx, name) {
                 Ok(instances) => workloads.extend(instances),
                 Err(error) => errors.report(&self.scope.error(error), cx.io.stderr),

@@ -1,6 +1,7 @@
 //! Implements `bargee diff`, which shows what `bargee deploy` would change.
 
 use crate::api::wire::{Applied, Change};
+use crate::cli::compose_checks::{Prune, prune_query};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::input::InputArgs;
@@ -54,10 +55,14 @@ impl Args {
 
     fn dry_run(&self, cx: &mut Context) -> Result<Applied> {
         let overcommit = if self.overcommit { "&overcommit=true" } else { "" };
-        let query = format!("dryRun=true&prune={}{overcommit}", self.prune);
+        let scope = self.placement.scope();
+        let manifests = self.input.read_for_agent(cx, &scope)?;
+        let prune = if self.prune { Prune::Orphans } else { Prune::Nothing };
+        let query =
+            format!("dryRun=true&{}{overcommit}", prune_query(cx, &scope, &manifests, prune)?);
         let path = self.placement.path(&format!("/v1/deploy/microservices:apply?{query}"))
             + &self.rollout.query();
-        self.input.read_for_agent(cx, &self.placement.scope())?.apply(cx, &path)
+        manifests.apply(cx, &path)
     }
 }
 

@@ -10,6 +10,7 @@ use crate::cli::client::{ApiError, Request, stream_error};
 use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::output::{Format, escape_controls, reformat_json};
+use crate::cli::project;
 use crate::cli::scope::Scope;
 use crate::cli::text::{join_nonempty, on_node};
 use crate::limits;
@@ -81,7 +82,8 @@ impl Args {
         }
         known.extend(self.scope.list(cx)?.into_iter().map(|item| (item.key(), item.uid)));
         self.application.check(known.iter().filter_map(|(key, _)| Some(key.split_once('/')?.0)))?;
-        for name in self.names.iter().map(|name| self.application.qualify(name)) {
+        let names: Vec<_> = self.names.iter().map(|name| self.application.qualify(name)).collect();
+        for name in project::resolve(cx, &self.scope, &names)? {
             let is_named = |(key, uid): &&(String, String)| {
                 let own_name = key.split_once('/').map(|(_, own_name)| own_name);
                 own_name.is_some_and(|own_name| [key.as_str(), uid, own_name].contains(&&*name))

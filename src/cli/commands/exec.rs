@@ -13,6 +13,7 @@ use crate::cli::client::{Request, stream_error, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::io::Io;
+use crate::cli::project;
 use crate::cli::scope::Scope;
 use crate::limits;
 use crate::os::http::stdcopy::{self, Frames};
@@ -76,7 +77,9 @@ pub(crate) struct Args {
 
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        let path = format!("{}/exec/sessions", workload_path(&self.name));
+        // As in Compose, a scaled service stands for its first replica.
+        let names = project::resolve(cx, &self.scope, std::slice::from_ref(&self.name))?;
+        let path = format!("{}/exec/sessions", workload_path(&names[0]));
         let scope = &self.scope;
         if self.list {
             let sessions = cx.get(&scope.path(&path)).map_err(|error| scope.error(error))?;

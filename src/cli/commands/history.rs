@@ -11,6 +11,7 @@ use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::global::parse_duration;
 use crate::cli::output::changes;
+use crate::cli::project;
 use crate::cli::scope::Scope;
 use crate::cli::text::join_nonempty;
 use crate::cli::wait::cluster::wait_for_staged_rollouts;
@@ -98,6 +99,7 @@ impl Command {
 
 impl HistoryArgs {
     pub(super) fn run(self, cx: &mut Context, scope: &Scope, name: &str) -> Result {
+        let name = &project::resolve_one(cx, scope, name)?;
         let history = fetch(cx, scope, name)?;
         match self.generation {
             Some(generation) => print_manifest(cx, scope, name, &history, generation),
@@ -187,6 +189,7 @@ impl RollbackArgs {
         name: &str,
         overcommit: bool,
     ) -> Result {
+        let name = &project::resolve_one(cx, scope, name)?;
         let hint = match self.to {
             Some(_) => history_hint(scope, name),
             None => "deploy the earlier manifest with `bargee deploy -f FILE`".to_owned(),

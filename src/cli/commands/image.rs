@@ -116,7 +116,7 @@ impl Command {
 }
 
 /// Pulls `image` and waits for the result.
-fn pull(cx: &mut Context, image: &str) -> Result<Task> {
+pub(super) fn pull(cx: &mut Context, image: &str) -> Result<Task> {
     let accepted: Accepted = cx.post(&pull_path(image), b"")?;
     wait_for_pull(cx, image, accepted.task, &format!("image pull {image}"))
 }

@@ -2,6 +2,7 @@
 
 use crate::cli::context::Context;
 use crate::cli::error::Result;
+use crate::cli::project;
 use crate::cli::scope::Scope;
 
 const HELP: &str = "\
@@ -22,6 +23,7 @@ pub(crate) struct Args {
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let Self { names, scope } = self;
+        let names = project::resolve(cx, &scope, &names)?;
         cx.inspect_each(&names, |cx, name| {
             scope.instances(cx, name).map_err(|error| scope.error(error))
         })

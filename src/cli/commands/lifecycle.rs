@@ -18,6 +18,7 @@ use crate::cli::client::{ApiError, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
 use crate::cli::global::parse_duration;
+use crate::cli::project;
 use crate::cli::scope::Scope;
 use crate::cli::volumes;
 use crate::cli::wait::Blocker;
@@ -137,10 +138,14 @@ pub(crate) struct ScopedTargets {
 
 impl Command {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
-        let (Targets { no_wait, .. }, scope) = self.targets();
         let stages = self.stages(cx)?;
+        self.run_stages(cx, &stages)
+    }
+
+    fn run_stages(self, cx: &mut Context, stages: &[Vec<Target>]) -> Result {
+        let (Targets { no_wait, .. }, scope) = self.targets();
         if scope.is_cluster() {
-            return self.run_in_cluster(cx, &scope, &stages, !no_wait);
+            return self.run_in_cluster(cx, &scope, stages, !no_wait);
         }
         let mut batch = Batch {
             command: &self,
@@ -151,7 +156,7 @@ impl Command {
             unfinished: BTreeSet::new(),
             errors: ErrorCollector::new(cx.io.stderr_style()),
         };
-        for stage in &stages {
+        for stage in stages {
             batch.wait_for_all(cx)?;
             stage.iter().try_for_each(|target| batch.submit(cx, target))?;
         }
@@ -168,7 +173,8 @@ impl Command {
     fn stages(&self, cx: &mut Context) -> Result<Vec<Vec<Target>>> {
         let (Targets { names, .. }, scope) = self.targets();
         let application = self.scoped().map(|it| it.application.clone()).unwrap_or_default();
-        let mut names: Vec<_> = names.iter().map(|name| application.qualify(name)).collect();
+        let names: Vec<_> = names.iter().map(|name| application.qualify(name)).collect();
+        let mut names = project::resolve(cx, &scope, &names)?;
         // Skip duplicate workload names, because a second request for the same workload would
         // supersede the first.
         let mut seen = BTreeSet::new();
@@ -343,6 +349,15 @@ impl Command {
         }
         Ok(stored.into_iter().map(|(accepted, _)| accepted).collect())
     }
+}
+
+/// Stops the workloads `keys` on this device, each before its dependencies.
+pub(super) fn stop_in_order(cx: &mut Context, keys: Vec<String>) -> Result {
+    let stages = stages::plan(&Scope::default().list(cx)?, &keys, Action::Stop);
+    let (application, scope) = Default::default();
+    let targets =
+        ScopedTargets { targets: Targets { names: keys, no_wait: false }, application, scope };
+    Command::Stop { targets, cascade: false }.run_stages(cx, &stages)
 }
 
 #[derive(Serialize)]

@@ -7,6 +7,7 @@ use crate::cli::application::ApplicationArg;
 use crate::cli::client::{Request, stream_error, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Result};
+use crate::cli::project;
 use crate::cli::scope::Scope;
 use crate::domain::time::Millis;
 use crate::limits;
@@ -93,8 +94,13 @@ impl Args {
 
     /// Returns the API request path for the log of one workload, or the combined logs of several.
     fn path(&self, cx: &mut Context) -> Result<String> {
-        let mut names: Vec<_> =
-            self.names.iter().map(|name| self.application.qualify(name)).collect();
+        let names: Vec<_> = self.names.iter().map(|name| self.application.qualify(name)).collect();
+        let mut names = match &*names {
+            [name] if self.previous || self.scope.is_cluster() => {
+                vec![project::resolve_one(cx, &self.scope, name)?]
+            }
+            names => project::resolve(cx, &self.scope, names)?,
+        };
         if self.application.name().is_some() {
             let mut workloads = self.scope.list(cx)?;
             self.application.retain(&mut workloads)?;
@@ -126,26 +132,30 @@ impl Args {
             };
             path += &format!("&since={unix_ms}");
         }
-        // Copy the log to stdout without `io::copy`, because each chunk must be flushed, and read
-        // errors must be reported differently from write errors.
-        let mut log =
-            cx.stream(Request::Get(&scope.path(&path))).map_err(|error| scope.error(error))?;
-        let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
-        loop {
-            match log.read(&mut buffer) {
-                Ok(0) => return Ok(()),
-                Ok(length) => {
-                    cx.io.stdout.write_all(&buffer[..length])?;
-                    cx.io.stdout.flush()?;
-                }
-                Err(error) if error.kind() == ErrorKind::Interrupted => {}
-                Err(error) if scope.is_cluster() && error.kind() == ErrorKind::UnexpectedEof => {
-                    let text = "failed to read the log: the connection to the node ended";
-                    let hint = "run `bargee node ls` to check the node, then repeat the command";
-                    return Err(CliError::failed(text).with_hint(hint));
-                }
-                Err(error) => return Err(stream_error("the log", &error)),
+        copy(cx, &scope, &path)
+    }
+}
+
+/// Copies the log at the API route `path` to stdout.
+pub(super) fn copy(cx: &mut Context, scope: &Scope, path: &str) -> Result {
+    // Copy the log to stdout without `io::copy`, because each chunk must be flushed, and read
+    // errors must be reported differently from write errors.
+    let mut log = cx.stream(Request::Get(&scope.path(path))).map_err(|error| scope.error(error))?;
+    let mut buffer = vec![0; limits::LOG_CHUNK_BYTES];
+    loop {
+        match log.read(&mut buffer) {
+            Ok(0) => return Ok(()),
+            Ok(length) => {
+                cx.io.stdout.write_all(&buffer[..length])?;
+                cx.io.stdout.flush()?;
             }
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) if scope.is_cluster() && error.kind() == ErrorKind::UnexpectedEof => {
+                let text = "failed to read the log: the connection to the node ended";
+                let hint = "run `bargee node ls` to check the node, then repeat the command";
+                return Err(CliError::failed(text).with_hint(hint));
+            }
+            Err(error) => return Err(stream_error("the log", &error)),
         }
     }
 }

@@ -12,6 +12,7 @@ use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::output::screen::Screen;
 use crate::cli::output::table::{Column, Ellipsis, Table, severity_color};
+use crate::cli::project;
 use crate::cli::scope::Scope;
 use crate::cli::style::Color;
 use crate::cli::text;
@@ -50,6 +51,9 @@ const OPTIONAL_COLUMNS: [(&str, usize); 7] = [
 #[derive(clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Args {
+    /// Workload names or UIDs [default: all]
+    #[arg(value_name = "NAME")]
+    names: Vec<String>,
     // Accepted for compatibility with `docker ps -a`. All workloads are always listed.
     #[arg(short = 'a', long = "all", hide = true)]
     _all: bool,
@@ -72,11 +76,12 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    pub(crate) fn run(self, cx: &mut Context) -> Result {
+    pub(crate) fn run(mut self, cx: &mut Context) -> Result {
         if cx.format.is_structured() && (self.quiet || self.watch) {
             let message = format!("'--quiet' and '--watch' cannot be used with '-o {}'", cx.format);
             return Err(CliError::new(Exit::Usage, message));
         }
+        self.names = self.keys(cx)?;
         if self.watch {
             return self.watch(cx);
         }
@@ -93,6 +98,17 @@ impl Args {
         cx.io.print(&output)
     }
 
+    /// Returns the `application/name` of each workload that the user named.
+    fn keys(&self, cx: &mut Context) -> Result<Vec<String>> {
+        let names: Vec<_> = self.names.iter().map(|name| self.application.qualify(name)).collect();
+        let mut keys = Vec::new();
+        for name in project::resolve(cx, &self.scope, &names)? {
+            let found = self.scope.instances(cx, &name).map_err(|error| self.scope.error(error))?;
+            keys.extend(found.first().map(Workload::key));
+        }
+        Ok(keys)
+    }
+
     fn list(&self, cx: &mut Context) -> Result<Vec<Workload>> {
         let mut items = self.scope.list(cx)?;
         match self.application.name() {
@@ -101,6 +117,7 @@ impl Args {
             _ => self.application.retain(&mut items)?,
         }
         items.retain(|workload| self.source.as_ref().is_none_or(|name| workload.source == *name));
+        items.retain(|workload| self.names.is_empty() || self.names.contains(&workload.key()));
         Ok(items)
     }
 

@@ -10,6 +10,7 @@ use crate::cli::client::{ApiError, rollout_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::global::parse_duration;
+use crate::cli::project;
 use crate::cli::scope::Scope;
 use crate::cli::wait::cluster::wait_for_staged_rollouts;
 use crate::cli::wait::rollout::WaitFor;
@@ -94,9 +95,12 @@ enum Target {
 }
 
 impl TargetArgs {
-    fn resolve(&self) -> Result<Target> {
+    fn resolve(&self, cx: &mut Context) -> Result<Target> {
         match (&self.name, self.application.name()) {
-            (Some(name), _) => Ok(Target::Workload(self.application.qualify(name))),
+            (Some(name), _) => {
+                let name = self.application.qualify(name);
+                project::resolve_one(cx, &Scope::without_node(true), &name).map(Target::Workload)
+            }
             (None, Some(application)) => Ok(Target::Application(application.to_owned())),
             (None, None) => {
                 Err(CliError::new(Exit::Usage, "name a workload, or use '--application APP'"))
@@ -128,18 +132,18 @@ impl Command {
     fn run(self, cx: &mut Context) -> Result {
         let scope = Scope::without_node(true);
         match self {
-            Self::Status { target, wait } => match (target.resolve(), wait) {
-                (Err(_), None) => list(cx),
+            Self::Status { target, wait } => match (target.resolve(cx), wait) {
+                (Err(CliError { exit: Exit::Usage, .. }), None) => list(cx),
                 (target, None) => status(cx, &target?),
                 (target, Some(timeout)) => follow(cx, &target?, timeout),
             },
-            Self::Pause(target) => control(cx, &target.resolve()?, "pause"),
-            Self::Resume(target) => control(cx, &target.resolve()?, "resume"),
-            Self::Undo { target, args } => match target.resolve()? {
+            Self::Pause(target) => target.resolve(cx).and_then(|it| control(cx, &it, "pause")),
+            Self::Resume(target) => target.resolve(cx).and_then(|it| control(cx, &it, "resume")),
+            Self::Undo { target, args } => match target.resolve(cx)? {
                 Target::Workload(name) => args.run(cx, &scope, &name, false),
                 Target::Application(name) => args.undo_release(cx, &application_path(&name)),
             },
-            Self::History { target, args } => match target.resolve()? {
+            Self::History { target, args } => match target.resolve(cx)? {
                 Target::Workload(name) => args.run(cx, &scope, &name),
                 Target::Application(name) => {
                     let members = release(cx, &name)?.workloads.into_iter();

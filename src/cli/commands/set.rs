@@ -7,6 +7,7 @@ use crate::api::wire::{Applied, AppliedWorkload, ErrorDetail, ManifestError, Sta
 use crate::cli::client::{ApiError, workload_path};
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Result};
+use crate::cli::project;
 use crate::cli::scope::Scope;
 use crate::cli::wait::Blocker;
 use crate::cli::wait::cluster::wait_for_staged_rollouts;
@@ -89,7 +90,8 @@ impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let body = serde_json::to_vec(&self.resources).map_err(std::io::Error::from)?;
         let scope = Scope::without_node(self.cluster);
-        let result = cx.post(&scope.path(&format!("{}/set", workload_path(&self.name))), &body);
+        let name = project::resolve_one(cx, &scope, &self.name)?;
+        let result = cx.post(&scope.path(&format!("{}/set", workload_path(&name))), &body);
         let applied: Applied = result.map_err(|error| match error {
             ApiError::Rejected(422, detail) => validation_error(detail),
             error => scope.error(error),

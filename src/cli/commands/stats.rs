@@ -8,6 +8,7 @@ use crate::cli::context::Context;
 use crate::cli::error::Result;
 use crate::cli::output::screen::Screen;
 use crate::cli::output::table::{Column, Table};
+use crate::cli::project;
 use crate::cli::scope::Scope;
 use crate::cli::text;
 use crate::limits;
@@ -50,7 +51,8 @@ impl From<Workload> for Stats {
 }
 
 impl Args {
-    pub(crate) fn run(self, cx: &mut Context) -> Result {
+    pub(crate) fn run(mut self, cx: &mut Context) -> Result {
+        self.names = project::resolve(cx, &Scope::default(), &self.names)?;
         let mut items = self.fetch(cx)?;
         if cx.format.is_structured() {
             return cx.print_data(&List { items });

@@ -4,7 +4,7 @@
 use super::instance::{Delivery, node_of, quiesced_error, unavailable_error};
 use crate::api::wire::{
     AppliedWorkload, Change, Dependency, DependencyCondition, DeployReason, DeployResult,
-    DeployStatus, PullProgress, Reason, RolloutPhase, State, Workload, plain_state,
+    DeployStatus, Health, PullProgress, Reason, RolloutPhase, State, Workload, plain_state,
 };
 use crate::cli::error::CliError;
 use crate::cli::text::{self, join_nonempty};
@@ -24,6 +24,9 @@ pub(crate) enum WaitFor {
     // Wait only until a running container has the new resource limits. Used by `set --cluster`.
     #[value(skip)]
     Resized,
+    // Wait only until the container has started. Used by `up`.
+    #[value(skip)]
+    Started,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -217,6 +220,27 @@ impl RolloutWatch {
             _ if self.wait_for == WaitFor::Resized => self.read_resize(workload),
             // The caller ends this wait, because it knows the other workloads of the deploy.
             (_, DeployReason::DependencyBlocked) => describe_wait(workload),
+            (_, DeployReason::WaitingForHealth | DeployReason::WaitingForUptime)
+            | (_, DeployReason::Verifying | DeployReason::Ready)
+                if self.wait_for == WaitFor::Started =>
+            {
+                WaitState::Ready("started")
+            }
+            (_, DeployReason::ContainerFailed)
+                if self.wait_for == WaitFor::Started && workload.observed_generation >= own =>
+            {
+                WaitState::Ready("started, but has failed")
+            }
+            // An update that is unhealthy ends with its rollback instead.
+            (_, DeployReason::WaitingForHealth)
+                if workload.health == Some(Health::Unhealthy)
+                    && workload.rollout.phase == RolloutPhase::Complete =>
+            {
+                self.failure(&join_nonempty(
+                    &[&workload.status_text(), workload.error_text()],
+                    ": ",
+                ))
+            }
             (DeployStatus::Failed, _) => {
                 if let WaitState::Waiting { stage, .. } = describe_wait(workload) {
                     self.failed_stage = Some(stage);

@@ -107,7 +107,7 @@ pub fn convert(project: &Project, services: &Services, service: &Service) -> Opt
         image: image_name(project, service)?,
         tags: texts(&members, "tags"),
         policy: policy(&service.members)?,
-        is_deployed: !service.workloads.is_empty(),
+        is_deployed: !service.workloads.is_empty() && !project.unselected.contains(service.name),
         context: text_at(&members, "context")?.to_owned(),
         options: options(project, &members),
         dockerfile: text_at(&members, "dockerfile_inline").map(str::to_owned),

@@ -169,48 +169,51 @@ fn test(field: &Field) -> Option<Vec<String>> {
 /// `volumes_from`. Depending on a service means depending on all of its replicas.
 fn depends_on(project: &Project, services: &Services, service: &Service) -> Option<ManifestValue> {
     let (mut pairs, mut seen) = (Vec::new(), BTreeSet::new());
-    let mut add = |target: &Service, field: &Field, condition: &str, restart: bool| {
-        if !seen.insert(target.name.to_owned()) {
-            return;
-        }
-        let name = Some(ManifestValue::text(field, condition));
-        // By default, bargee restarts a workload after an update of its dependency only if the
-        // condition is `healthy`. Set `onUpdate` if Compose's `restart` differs from that default.
-        let value = if restart == (condition == HEALTHY) {
-            name
-        } else {
-            let on_update =
-                Some(ManifestValue::text(field, if restart { "restart" } else { "ignore" }));
-            ManifestValue::mapping(field, [("condition", name), ("onUpdate", on_update)])
+    let mut add =
+        |target: &Service, field: &Field, condition: &str, restart: bool, required: bool| {
+            if !seen.insert(target.name.to_owned()) {
+                return;
+            }
+            let name = Some(ManifestValue::text(field, condition));
+            // By default, bargee restarts a workload after an update of its dependency only if the
+            // condition is `healthy`. Set `onUpdate` if Compose's `restart` differs from that.
+            let on_update = (restart != (condition == HEALTHY))
+                .then(|| ManifestValue::text(field, if restart { "restart" } else { "ignore" }));
+            // With `up --no-deps`, the dependency may not be deployed.
+            let optional = (!required || project.unselected.contains(target.name))
+                .then(|| ManifestValue::literal(field, false));
+            let value = if on_update.is_none() && optional.is_none() {
+                name
+            } else {
+                let pairs = [("condition", name), ("onUpdate", on_update), ("required", optional)];
+                ManifestValue::mapping(field, pairs)
+            };
+            pairs.extend(target.workloads.iter().map(|name| (name.to_string(), value.clone())));
         };
-        pairs.extend(target.workloads.iter().map(|name| (name.to_string(), value.clone())));
-    };
     let declared = given(&service.members, "depends_on");
     for (name, field) in super::entries(declared.as_ref()) {
         let members = optional_section(project, Some(&field), &keys::DEPENDENCY);
         let members = members.as_ref();
         let condition = members.and_then(|members| read(members, "condition", condition));
         let restart = members.is_some_and(|members| is_true(members, "restart"));
-        if members.and_then(|members| read(members, "required", values::boolean)) == Some(false) {
-            if !services.by_name.contains_key(name) {
-                continue;
-            }
-            project.warn(&field, "bargee waits for this dependency although required is false");
+        let required = members.and_then(|it| read(it, "required", values::boolean)).unwrap_or(true);
+        if !required && !services.by_name.contains_key(name) {
+            continue;
         }
         if let Some(target) = services.find(name, &field) {
-            add(target, &field, condition.unwrap_or(STARTED), restart);
+            add(target, &field, condition.unwrap_or(STARTED), restart, required);
         }
     }
     if let Some(links) = given(&service.members, "links") {
         items(&links, |link| {
             let name = link.text("a link such as db or db:alias")?.split(':').next()?;
-            add(services.find(name, link)?, link, STARTED, true);
+            add(services.find(name, link)?, link, STARTED, true, true);
             Some(())
         });
     }
     if let Some(field) = service.members.get("volumes_from") {
         let sources = service.mounts.sources.iter().filter_map(|source| source.service(services));
-        sources.for_each(|target| add(target, &field, STARTED, false));
+        sources.for_each(|target| add(target, &field, STARTED, false, true));
     }
     ManifestValue::mapping(declared.as_ref().unwrap_or(service.field), pairs)
 }

@@ -51,10 +51,12 @@ pub struct Converted {
 
 /// Converts the merged Compose YAML `root` to bargee manifests. `project_name` is the name that
 /// Docker Compose uses, which may contain underscores. On failure, adds the errors to the
-/// diagnostics of `root` and returns `None`. `cluster` is `None` for a single device.
+/// diagnostics of `root` and returns `None`. The `unselected` services get no manifests.
+/// `cluster` is `None` for a single device.
 pub fn convert(
     root: &Field,
     project_name: &str,
+    unselected: &BTreeSet<String>,
     cluster: Option<&ClusterSecrets>,
     warnings: &mut Diagnostics,
 ) -> Option<Converted> {
@@ -72,6 +74,7 @@ pub fn convert(
         networks: Definitions::new("networks", networks.as_ref()),
         secrets: Definitions::new("secrets", secrets.as_ref()),
         configs: Definitions::new("configs", configs.as_ref()),
+        unselected,
         cluster,
         secret_documents: RefCell::default(),
         native: extension::project_fields(&top),
@@ -81,7 +84,8 @@ pub fn convert(
     let fields = entries(services.as_ref());
     let services = Services::new(&project, &fields);
     let mut writer = Writer::default();
-    for service in &services.all {
+    let mut selected = services.all.iter().filter(|service| !unselected.contains(service.name));
+    for service in selected.clone() {
         let workloads = service::manifests(&project, &services, service);
         let mut manifests = project.secret_documents.take().into_iter().chain(workloads);
         if !manifests.all(|manifest| writer.document(&manifest).is_some()) {
@@ -92,7 +96,7 @@ pub fn convert(
             return service.field.reject(message);
         }
     }
-    if services.all.iter().all(|service| service.workloads.is_empty()) && !root.has_errors() {
+    if selected.all(|service| service.workloads.is_empty()) && !root.has_errors() {
         root.report("the Compose project has no service to run; check its services and profiles");
     }
     let builds = services.all.iter().filter_map(|it| build::convert(&project, &services, it));
@@ -101,13 +105,17 @@ pub fn convert(
     (!root.has_errors()).then_some(Converted { application, manifests: text, origins, builds })
 }
 
-/// Returns the names of a Compose project's workloads as `application/name`, without converting its
-/// services. Invalid names are skipped, because such workloads cannot have been deployed.
-pub fn workload_keys(root: &Field, project_name: &str) -> Vec<String> {
+/// Returns the workloads of the services that `is_included` accepts as `application/name`, without
+/// converting them. Invalid names are skipped, because such workloads cannot have been deployed.
+pub fn workload_keys(
+    root: &Field,
+    project_name: &str,
+    is_included: impl Fn(&str) -> bool,
+) -> Vec<String> {
     let Ok(application) = dns_label(project_name) else { return Vec::new() };
     let services = root.mapping("a mapping").and_then(|top| given(&top, "services"));
     let mut names = BTreeSet::new();
-    for (name, field) in entries(services.as_ref()) {
+    for (name, field) in entries(services.as_ref()).into_iter().filter(|it| is_included(it.0)) {
         let replicas = field.mapping("a mapping").and_then(|service| replicas(&service));
         claim_names(name, &field, replicas.unwrap_or(1), &mut names);
     }
@@ -122,6 +130,8 @@ struct Project<'a> {
     networks: Definitions<'a, networks::Network>,
     secrets: Definitions<'a, files::File>,
     configs: Definitions<'a, files::File>,
+    /// The services that get no manifests.
+    unselected: &'a BTreeSet<String>,
     cluster: Option<&'a ClusterSecrets>,
     /// The documents of kind `Secret` that the services converted so far refer to.
     secret_documents: RefCell<Vec<ManifestValue>>,
@@ -321,7 +331,7 @@ fn claim_names(
 }
 
 /// Converts the name of a Compose project or service to a DNS label.
-fn dns_label(name: &str) -> Result<DnsLabel, &'static str> {
+pub fn dns_label(name: &str) -> Result<DnsLabel, &'static str> {
     DnsLabel::parse(name.to_ascii_lowercase().replace(['_', '.'], "-").trim_matches('-'))
 }
 

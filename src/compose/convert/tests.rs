@@ -17,7 +17,13 @@ fn fields(diagnostics: Diagnostics) -> Vec<String> {
 fn try_convert(compose: &str) -> Result<(Converted, Vec<String>), Vec<String>> {
     let (mut errors, mut warnings) = (RefCell::new(Diagnostics::default()), Diagnostics::default());
     let documents = yaml::read(compose, Bounds::FILE, errors.get_mut());
-    match convert(&Field::root(&documents[0], &errors), "my_shop", None, &mut warnings) {
+    match convert(
+        &Field::root(&documents[0], &errors),
+        "my_shop",
+        &Default::default(),
+        None,
+        &mut warnings,
+    ) {
         Some(converted) => Ok((converted, fields(warnings))),
         None => Err(fields(errors.take())),
     }
@@ -185,7 +191,7 @@ fn workload_keys_cover_replicas_and_services_that_do_not_convert() {
     let compose = "services: {a_b: {build: .}, c: {scale: 2}, d: {deploy: {replicas: 0}}}";
     let mut errors = RefCell::new(Diagnostics::default());
     let documents = yaml::read(compose, Bounds::FILE, errors.get_mut());
-    let keys = workload_keys(&Field::root(&documents[0], &errors), "my_shop");
+    let keys = workload_keys(&Field::root(&documents[0], &errors), "my_shop", |_| true);
     assert_eq!(keys, ["my-shop/a-b", "my-shop/c-1", "my-shop/c-2"]);
 }
 

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use super::Input;
-use super::files::ReadFile;
+use super::files::{self, ReadFile};
 use super::source_map::{FileKind, Source, SourceMap};
 use crate::limits::{BODY_BYTES, COMPOSE_FILES, COMPOSE_PROJECT_BYTES};
 use crate::util::interpolate::Interpolator;
@@ -27,8 +27,8 @@ mod interpolate;
 mod merge;
 mod normalize;
 mod paths;
-mod profiles;
 mod references;
+mod selection;
 mod tree;
 
 pub use paths::clean_path;
@@ -43,6 +43,11 @@ pub struct Loaded {
     /// The project name, which matches `[a-z0-9][a-z0-9_-]*`.
     pub name: String,
     pub root: Node,
+    /// The names of all services, including those of inactive profiles.
+    pub services: Vec<String>,
+    /// The `services` that the command does not act on. The enabled ones stay in `root`, because
+    /// their links and names affect the manifests of the others.
+    pub unselected: BTreeSet<String>,
     /// `Some` if the project is deployed to a cluster.
     pub secrets: Option<ClusterSecrets>,
     variables: Variables,
@@ -134,24 +139,23 @@ impl<'a> Loader<'a> {
         variables.insert("COMPOSE_PROJECT_NAME".to_owned(), name.clone());
         let mut root =
             self.merge_documents(&documents, Scope { directory, variables: &variables })?;
-        self.apply_profiles(&mut root, &input.profiles, &variables);
-        self.errors.is_empty().then_some(Loaded { name, root, secrets: None, variables })
+        let services = selection::service_names(&root);
+        let selected = self.select_services(&mut root, input, &variables);
+        let unselected = services.iter().filter(|it| !selected.contains(*it)).cloned().collect();
+        let loaded = Loaded { name, root, services, unselected, secrets: None, variables };
+        self.errors.is_empty().then_some(loaded)
     }
 
     /// Warns if the variable `COMPOSE_FILE` names a file that is not being read, because Docker
-    /// Compose would then run a different configuration.
+    /// Compose in the project's directory would then run a different configuration.
     fn warn_about_unread_files(&mut self, input: &Input, variables: &Variables) {
-        let is_read = |path: &&str| {
-            input
-                .files
-                .iter()
-                .any(|(name, _)| Path::new(name).file_name() == Path::new(path).file_name())
+        let is_read = |path: &PathBuf| {
+            input.files.iter().any(|(name, _)| Path::new(name).file_name() == path.file_name())
         };
-        let mut paths = variables.get("COMPOSE_FILE").into_iter().flat_map(|list| list.split(':'));
-        if let Some(path) = paths.find(|path| !path.is_empty() && !is_read(path)) {
+        if let Some(path) = files::listed_in(variables).into_iter().find(|path| !is_read(path)) {
             let message = format!(
-                "COMPOSE_FILE is not supported, so {} is not read; pass each file with -f",
-                quoted(path)
+                "{} is not read, because COMPOSE_FILE only applies to commands without -f",
+                quoted(&path.to_string_lossy())
             );
             self.warnings.add(0, String::new, message);
         }

@@ -1,27 +1,123 @@
-//! Drops the services of a Compose project whose profiles are not active.
+//! Drops the services of a Compose project whose profiles are not active, and finds those that a
+//! command acts on.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::{Loader, Variables, tree};
+use crate::compose::{Input, Related, Selection};
 use crate::util::text::quoted;
-use crate::yaml::Node;
+use crate::yaml::nearest::did_you_mean;
+use crate::yaml::{Entry, Node};
+
+fn services(root: &Node) -> &[Entry] {
+    tree::get(root, "services").map_or(&[][..], |all| tree::entries(all))
+}
+
+pub(super) fn service_names(root: &Node) -> Vec<String> {
+    services(root).iter().map(|service| service.key.clone()).collect()
+}
+
+/// Returns the texts in the list, or the single text, under `key`.
+fn texts<'a>(service: &'a Node, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    tree::get(service, key).into_iter().flat_map(tree::items).filter_map(|item| tree::text(item))
+}
+
+/// Returns the services that `service` depends on or shares something with. `containers` maps each
+/// `container_name` to its service.
+fn dependencies<'a>(service: &'a Node, containers: &BTreeMap<&str, &'a str>) -> Vec<&'a str> {
+    let declared = tree::get(service, "depends_on").into_iter().flat_map(|all| tree::entries(all));
+    let mut all: Vec<_> = declared.map(|entry| entry.key.as_str()).collect();
+    for key in ["links", "volumes_from", "network_mode", "ipc"] {
+        let is_list = matches!(key, "links" | "volumes_from");
+        all.extend(texts(service, key).filter_map(|text| {
+            let mut parts = text.split(':');
+            match (parts.next()?, parts.next()) {
+                ("container", Some(name)) => containers.get(name).copied(),
+                (name, _) if is_list => Some(name),
+                ("service", name) => name,
+                _ => None,
+            }
+        }));
+    }
+    all
+}
+
+/// Returns the named services together with the related ones.
+fn with_related(root: &Node, selection: &Selection) -> BTreeSet<String> {
+    let all = services(root).iter().map(|service| (service.key.as_str(), &*service.value));
+    let containers: BTreeMap<_, _> = all
+        .clone()
+        .filter_map(|(name, service)| Some((tree::get_text(service, "container_name")?, name)))
+        .collect();
+    let mut edges = BTreeMap::<&str, Vec<&str>>::new();
+    for (name, service) in all {
+        for other in dependencies(service, &containers) {
+            match selection.related {
+                Related::None => {}
+                Related::Dependencies => edges.entry(name).or_default().push(other),
+                Related::Dependents => edges.entry(other).or_default().push(name),
+            }
+        }
+    }
+    let mut pending: Vec<_> = selection.services.iter().map(String::as_str).collect();
+    let mut found = BTreeSet::new();
+    while let Some(name) = pending.pop() {
+        found.insert(name.to_owned());
+        pending.extend(edges.remove(name).unwrap_or_default());
+    }
+    found
+}
 
 impl Loader<'_> {
-    /// Keeps the services that have no profile or an active one. The active profiles are
-    /// `requested`, or else those in `COMPOSE_PROFILES`. The profile `*` activates all.
-    /// Warns about an active profile that no service has: with `--prune`, a misspelled name removes
-    /// the services that it was meant to keep.
-    pub(super) fn apply_profiles(
+    /// Applies the profiles and the selection of `input`, and returns the selected services.
+    pub(super) fn select_services(
         &mut self,
         root: &mut Node,
-        requested: &[String],
+        input: &Input,
         variables: &Variables,
-    ) {
-        let active: BTreeSet<&str> = match variables.get("COMPOSE_PROFILES") {
+    ) -> BTreeSet<String> {
+        let (selection, known) = (&input.selection, service_names(root));
+        let scaled = selection.scale.iter().map(|(name, _)| name);
+        for name in selection.services.iter().chain(scaled).filter(|name| !known.contains(name)) {
+            let hint = did_you_mean(name, known.iter().map(String::as_str));
+            let message = format!("the project has no service {}{hint}", quoted(name));
+            self.errors.add(0, String::new, message);
+        }
+        self.apply_profiles(root, input, variables);
+        for entry in tree::get_mut(root, "services").into_iter().flat_map(tree::entries_mut) {
+            let scale = selection.scale.iter().rfind(|(name, _)| *name == entry.key);
+            let is_built = tree::get_text(&entry.value, "pull_policy") == Some("build");
+            let overrides = [
+                ("scale", scale.map(|(_, count)| count.to_string())),
+                ("pull_policy", selection.pull_policy.filter(|_| !is_built).map(str::to_owned)),
+            ];
+            for (key, text) in overrides.into_iter().filter_map(|(key, it)| Some((key, it?))) {
+                let value = tree::derived(&entry.value, tree::string(text));
+                tree::set(Rc::make_mut(&mut entry.value), key, value);
+            }
+        }
+        match selection.services.is_empty() {
+            true => service_names(root).into_iter().collect(),
+            false => with_related(root, selection),
+        }
+    }
+
+    /// Keeps the services that have no profile or an active one. The active profiles are those of
+    /// the named services, and the requested ones or else those in `COMPOSE_PROFILES`. The profile
+    /// `*` activates all. Warns about an active profile that no service has.
+    fn apply_profiles(&mut self, root: &mut Node, input: &Input, variables: &Variables) {
+        let requested = &input.profiles;
+        let named = services(root).iter().filter(|it| input.selection.services.contains(&it.key));
+        let implied: Vec<_> = named
+            .flat_map(|service| texts(&service.value, "profiles"))
+            .map(str::to_owned)
+            .collect();
+        let mut active: BTreeSet<&str> = match variables.get("COMPOSE_PROFILES") {
             Some(list) if requested.is_empty() => list.split(',').map(str::trim).collect(),
             _ => requested.iter().map(String::as_str).collect(),
         };
+        active.extend(implied.iter().map(String::as_str));
         let Some(services) = tree::get_mut(root, "services") else { return };
         let mut inactive = BTreeSet::new();
         let mut unused = &active - &BTreeSet::from(["", "*"]);

@@ -281,6 +281,32 @@ services:
 }
 
 #[test]
+fn named_services_enable_their_profiles_and_select_related_ones() {
+    use crate::compose::{Related, Selection};
+    let text = "
+services:
+  a: {container_name: first}
+  b: {depends_on: [a]}
+  c: {links: ['b:alias']}
+  d: {network_mode: 'container:first', volumes_from: ['e:ro'], profiles: [p]}
+  e: {profiles: [p]}";
+    let selected = |name: &str, related| {
+        let selection = Selection { services: vec![name.into()], related, ..Selection::default() };
+        let outline = crate::compose::outline(&Input { selection, ..input(&[text]) });
+        outline.map(|it| it.workloads.concat().replace("myapp/", "")).ok()
+    };
+    for (name, related, expected) in [
+        ("c", Related::None, Some("c")),
+        ("c", Related::Dependencies, Some("abc")),
+        ("d", Related::Dependencies, Some("ade")),
+        ("a", Related::Dependents, Some("abc")),
+        ("x", Related::None, None),
+    ] {
+        assert_eq!(selected(name, related).as_deref(), expected, "{name} {related:?}");
+    }
+}
+
+#[test]
 fn env_files_and_variables_fill_in_the_environment() {
     let text = "
 services:

@@ -63,6 +63,18 @@ pub(super) fn plan(
     }
 }
 
+/// Like [`plan`], but `workload` gets a new container even if nothing has changed. Unlike a
+/// rebuild, this uses the image that is on the device.
+pub(super) fn plan_recreate(
+    workload: &Workload,
+    manifest: &WorkloadManifest,
+    choice: &ImageChoice,
+    found: &Found,
+) -> (DesiredRevision, Change) {
+    let hash = workload.record().new_revision(manifest).hash;
+    (DesiredRevision { hash, ..first_revision(manifest, choice, found) }, Change::Replaced)
+}
+
 /// Like [`plan`], for a rollback to `manifest` with an `image` that its tag has moved away from.
 pub(super) fn plan_rollback(
     workload: &Workload,

@@ -81,11 +81,14 @@ impl Validator<'_> {
                      permanent; remove it first or choose another name"
                 )));
             }
-            let uid = record.uid.clone();
+            let (uid, rerun) = (record.uid.clone(), apply.rerun && manifest.spec.cron.is_none());
             let (revision, mut change) = match &apply.image_choice {
                 ImageChoice::Earlier(image) => {
                     changes.push(PendingChange::Abandon(uid.clone(), image.abandoned.clone()));
                     deploy::plan_rollback(workload, &manifest, image, &apply.found)?
+                }
+                choice if apply.recreate.contains(&key) => {
+                    deploy::plan_recreate(workload, &manifest, choice, &apply.found)
                 }
                 choice => deploy::plan(workload, &manifest, choice, &apply.found),
             };
@@ -107,8 +110,11 @@ impl Validator<'_> {
                 changes.push(PendingChange::CancelRemoval(uid.clone()));
                 change = if change == Change::Unchanged { Change::Started } else { change };
             }
-            let starts =
-                if apply.start { self.plan_start(workload, change, resume) } else { Vec::new() };
+            let starts = if apply.start {
+                self.plan_start(workload, change, resume, rerun)
+            } else {
+                Vec::new()
+            };
             if !starts.is_empty() {
                 changes.extend(starts);
                 change = if change == Change::Unchanged { Change::Started } else { change };
@@ -161,12 +167,13 @@ impl Validator<'_> {
 
     /// Plans `deploy --start` for an existing workload whose manifest has the given `change`:
     /// retries a failed update, and starts the workload if it is stopped or has failed,
-    /// with `resume`.
+    /// with `resume`. With `rerun`, also starts a job that has succeeded.
     fn plan_start(
         &self,
         workload: &Workload,
         change: Change,
         resume: PendingChange,
+        rerun: bool,
     ) -> Vec<PendingChange> {
         let (record, uid) = (workload.record(), workload.uid());
         let retries = change == Change::Unchanged && workload.update_in_backoff();
@@ -174,6 +181,7 @@ impl Validator<'_> {
             Desired::Stopped => true,
             // An update starts a new container anyway.
             Desired::Running if retries || change == Change::Replaced => false,
+            Desired::Running if rerun && workload.has_finished() && !workload.is_alive() => true,
             Desired::Running => workload.has_failed(self.cx.env.context()),
             Desired::Deleted => false,
         };
@@ -202,7 +210,8 @@ impl Validator<'_> {
         if !apply.prune {
             return alternates.filter(is_pruned).collect();
         }
-        self.cx.workloads.active().map(Workload::record).filter(is_pruned).collect()
+        let records = self.cx.workloads.active().map(Workload::record).filter(is_pruned);
+        records.filter(|record| !apply.keep.contains(&record.manifest.key)).collect()
     }
 
     /// Creates the run-once workload for `bargee run`. The request is idempotent, because a client

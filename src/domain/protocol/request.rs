@@ -1,6 +1,6 @@
 //! API requests that the reconciler handles.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use crate::domain::ids::{DnsLabel, Source, Uid, WorkloadKey};
@@ -92,6 +92,12 @@ pub struct Apply {
     /// If true, remove the workloads that have the same source and application as an applied
     /// manifest, but no manifest in this request.
     pub prune: bool,
+    /// The workloads that `prune` does not remove.
+    pub keep: BTreeSet<WorkloadKey>,
+    /// The applied workloads that get a new container even if nothing has changed.
+    pub recreate: BTreeSet<WorkloadKey>,
+    /// If true, `start` also runs the applied jobs that have succeeded again.
+    pub rerun: bool,
     /// If true, start the applied workloads that are stopped or failed, and retry failed updates.
     pub start: bool,
     /// If true, the updates within each application succeed or fail together.

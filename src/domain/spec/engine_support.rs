@@ -376,6 +376,7 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.dependsOn"),
     emulated("spec.dependsOn.NAME.condition"),
     emulated("spec.dependsOn.NAME.onUpdate"),
+    emulated("spec.dependsOn.NAME.required"),
     emulated("spec.schedule"),
     // The agent implements the log settings on containerd, because the CRI leaves a container's log
     // file for its client to manage.

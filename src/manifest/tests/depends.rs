@@ -69,7 +69,7 @@ fn invalid_dependency_is_reported_with_its_field() {
         (
             "{db: {condition: running, onupdate: wait}}",
             ".db.onupdate",
-            "is unknown; did you mean onUpdate? Allowed keys: condition, onUpdate",
+            "is unknown; did you mean onUpdate? Allowed keys: condition, onUpdate, required",
         ),
         (
             "{My_db: running}",

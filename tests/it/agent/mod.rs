@@ -33,3 +33,4 @@ mod store_corruption;
 mod telemetry;
 mod tls;
 mod tokens_and_reload;
+mod up_down;

@@ -180,7 +180,7 @@ fn workloads_that_prune_would_remove_cause_a_warning() {
     let stdin = "name: shop\nservices: {db: {image: a, scale: 2}}";
     let terminal = Terminal { stdin, ..Terminal::of(&server) };
     let warning = terminal.run("deploy -f -").err;
-    assert!(warning.contains(": shop/db; deploy with --prune"), "{warning}");
+    assert!(warning.contains(": shop/db; add --prune"), "{warning}");
     assert_eq!(terminal.run("deploy -f - --prune").err, "");
 }
 

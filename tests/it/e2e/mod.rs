@@ -53,4 +53,5 @@ mod signatures;
 mod snapshots;
 mod store_corruption;
 mod store_identity;
+mod up;
 mod update;

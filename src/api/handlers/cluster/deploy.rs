@@ -37,7 +37,7 @@ pub fn apply(
     allow_removal: bool,
     rollout: &serde_json::Map<String, serde_json::Value>,
 ) -> ApiResult<Reply> {
-    let ApplyOptions { dry_run, prune, start, .. } = options;
+    let ApplyOptions { dry_run, prune, keep, start, .. } = options;
     let mut documents = parse(files, None)?;
     let warning = placement.and_then(|placement| set_default_placement(&mut documents, &placement));
     check_permission(coordinator, caller, &documents)?;
@@ -55,7 +55,7 @@ pub fn apply(
         false => coordinator.resolve_tags(&documents)?,
     };
     let request =
-        ClusterApply { documents, tags: tags.clone(), dry_run, prune, start, allow_removal };
+        ClusterApply { documents, tags: tags.clone(), dry_run, prune, keep, start, allow_removal };
     let mut response = execute(coordinator, ClusterRequest::Apply(request))?;
     response.warnings.extend(warning);
     for item in &mut response.items {

@@ -1,4 +1,5 @@
-//! Implements `bargee delete`, which is `bargee rm` for the workloads that a set of files defines.
+//! Implements `bargee delete`, which is `bargee rm` for the workloads that a set of files defines,
+//! and `bargee down`, which is its form for Compose users.
 
 use super::{Command, ScopedTargets, Targets, stages};
 use crate::api::wire::{Action, List, Task};
@@ -6,8 +7,10 @@ use crate::cli::application::ApplicationArg;
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
 use crate::cli::input::{Contents, InputArgs};
+use crate::cli::project::Membership;
 use crate::cli::scope::Scope;
 use crate::cli::{compose_checks, text, volumes};
+use crate::compose::{Related, Selection};
 
 const HELP: &str = "\
 Dependent workloads are removed first. Registries, models and other objects in the files are kept. \
@@ -38,19 +41,82 @@ pub(crate) struct Args {
     cluster: bool,
 }
 
+const DOWN_HELP: &str = "\
+Removes the named services and those that depend on them, or all enabled services, dependents \
+first. Add --profile '*' to include the services of all profiles.
+
+--volumes also deletes the services' named volumes, unless they are external or still in use. With \
+--cluster, it deletes only the volumes that images declare.
+
+Examples:
+  bargee down
+  bargee down --volumes --remove-orphans";
+
+/// Stop and remove the services of a Compose project
+#[derive(clap::Args)]
+#[command(after_help = DOWN_HELP)]
+pub(crate) struct DownArgs {
+    /// Services to remove [default: all]
+    #[arg(value_name = "SERVICE")]
+    services: Vec<String>,
+    #[command(flatten)]
+    input: InputArgs,
+    /// Also delete the services' volumes, with their data
+    #[arg(short, long)]
+    volumes: bool,
+    /// Also remove the project's workloads whose service is not in the files
+    #[arg(long)]
+    remove_orphans: bool,
+    /// Use the workloads of the cluster instead of this device's
+    #[arg(long)]
+    cluster: bool,
+}
+
+impl DownArgs {
+    pub(crate) fn run(self, cx: &mut Context) -> Result {
+        let Self { services, mut input, volumes, remove_orphans, cluster } = self;
+        input.select(Selection { services, related: Related::Dependents, ..Selection::default() });
+        let args = Args { input, volumes, ignore_not_found: false, cluster };
+        args.run_as(cx, Form::Down { remove_orphans })
+    }
+}
+
+/// The command that the user has run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Delete,
+    Down { remove_orphans: bool },
+}
+
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
+        self.run_as(cx, Form::Delete)
+    }
+
+    fn run_as(self, cx: &mut Context, form: Form) -> Result {
         let scope = Scope::without_node(self.cluster);
         let deletes_named_volumes = self.volumes && !self.cluster;
-        let Contents { workloads: keys, services, project, other_objects, volumes: declared } =
-            match deletes_named_volumes {
-                true => self.input.read(cx.io, &scope)?.validate(cx.io, &scope, None)?,
-                false => self.input.read_names(cx.io, &scope)?,
-            };
+        let Contents {
+            workloads: keys,
+            services,
+            service_names,
+            project,
+            other_objects,
+            volumes: declared,
+        } = match deletes_named_volumes {
+            true => self.input.read(cx.io, &scope)?.validate(cx.io, &scope, None)?,
+            false => self.input.read_names(cx.io, &scope)?,
+        };
         let mut existing = scope.list(cx).map_err(|error| scope.error(error))?;
-        existing.retain(|workload| keys.contains(&workload.key()));
+        existing.retain(|workload| match Membership::of(workload, &service_names, &scope) {
+            Membership::Selected => true,
+            Membership::Orphan if form == (Form::Down { remove_orphans: true }) => true,
+            _ => keys.contains(&workload.key()),
+        });
         if let Some(project) = project {
-            let own = existing.iter().filter(|workload| services.contains(&workload.key()));
+            let own = existing
+                .iter()
+                .filter(|it| services.contains(&it.key()) || !keys.contains(&it.key()));
             compose_checks::reject_other_project(&project, own)?;
         }
         let order = stages::plan(&existing, &[], Action::Remove).into_iter().flatten();
@@ -62,7 +128,9 @@ impl Args {
                 let error = CliError::new(Exit::NotFound, format!("workload '{key}' not found"));
                 errors.report(&error, cx.io.stderr);
             }
-            if !services.is_empty() && !services.iter().any(|key| names.contains(key)) {
+            if !services.is_empty()
+                && names.iter().all(|key| keys.contains(key) && !services.contains(key))
+            {
                 cx.io.warn("no enabled service is deployed; check the project name and --profile");
             }
         }
@@ -71,7 +139,11 @@ impl Args {
         }
         let removed = if names.is_empty() { Ok(()) } else { self.remove(cx, names, scope) };
         if !self.cluster {
-            let remaining = volumes::left_behind(cx, &existing);
+            let mut remaining = volumes::left_behind(cx, &existing);
+            if self.volumes && form != Form::Delete {
+                // `down --volumes` also works after a plain `down`.
+                remaining = remaining.and_then(|found| volumes::with_named(cx, found, &declared));
+            }
             if self.volumes && !declared.is_empty() && (removed.is_err() || remaining.is_err()) {
                 cx.io.warn(
                     "named volumes are kept if their workload is not removed yet or the container \

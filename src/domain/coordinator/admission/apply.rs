@@ -68,8 +68,9 @@ pub(super) fn apply(
         // Scaling a Compose service gives its first replica another name.
         let successor = manifest.alternate_key().and_then(|key| kept.get(&key).copied());
         let is_renamed = successor.is_some_and(|successor| successor.is_alternate_of(manifest));
+        let is_pruned = request.prune && !request.keep.contains(key);
         // A job of `bargee run` has no manifest file, so it is never pruned.
-        if (request.prune || is_renamed) && is_missing && workload.one_off.is_none() {
+        if (is_pruned || is_renamed) && is_missing && workload.one_off.is_none() {
             check_takeover(view, manifest, &applied)?;
             let removed = release::prune(view, key, workload);
             proposal.set_workload(key, &removed, Change::Removed)?;

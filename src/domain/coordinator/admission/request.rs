@@ -1,6 +1,6 @@
 //! The requests that change a cluster, and their responses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::domain::cluster::api_token::ApiToken;
 use crate::domain::cluster::desired::{
@@ -92,6 +92,8 @@ pub struct ClusterApply {
     /// If true, remove the workloads that have the same application as an applied manifest, but no
     /// manifest in this request.
     pub prune: bool,
+    /// The workloads that `prune` does not remove.
+    pub keep: BTreeSet<WorkloadKey>,
     /// If true, start the stopped instances of the applied workloads.
     pub start: bool,
     /// If true, the request may remove more than a quarter of a workload's instances.

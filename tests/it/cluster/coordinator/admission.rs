@@ -82,6 +82,15 @@ fn prune_spares_jobs_and_other_applications_and_a_dry_run_changes_nothing() {
     accept(&a, apply(&[workload("old", ""), workload("other", "").replace("shop", "blog")]));
     accept(&a, run_job("uid"));
     let (before, documents) = (cluster.workloads(), documents(&[workload("web", "")]));
+    let keep = before.keys().cloned().collect();
+    let request = ClusterApply {
+        documents: documents.clone(),
+        dry_run: true,
+        prune: true,
+        keep,
+        ..Default::default()
+    };
+    assert_eq!(accept(&a, ClusterRequest::Apply(request)), ["web 1 Created"]);
     for dry_run in [true, false] {
         let request = ClusterApply {
             documents: documents.clone(),
