@@ -129,7 +129,7 @@ fn start_command(
     let container = workload.container.id.clone().ok_or_else(not_running)?;
     let (backend, permits) = (Arc::clone(&context.state.backend), Arc::clone(context.permits));
     let ExecBody { command: args, user, env, working_dir, .. } = request.clone();
-    let command = ExecCommand { args, user, env, working_dir };
+    let command = ExecCommand { args, user, env, working_dir, privileged: false };
     let (sender, receiver) = crossbeam_channel::bounded(0);
     let start = move || drop((sender.send(backend.exec(&container, &command, attach)), permits));
     thread::spawn("api-exec", start).map_err(thread_spawn_error)?;

@@ -13,6 +13,8 @@ pub struct ExecCommand {
     pub env: BTreeMap<String, String>,
     /// The absolute path of the directory to run in. `None` for the container's working directory.
     pub working_dir: Option<String>,
+    /// If true, the command gets all capabilities.
+    pub privileged: bool,
 }
 
 impl ExecCommand {
@@ -21,9 +23,9 @@ impl ExecCommand {
         Self { args: args.to_vec(), ..Self::default() }
     }
 
-    /// Returns true if the command has its own user, environment variables or working directory.
+    /// Returns true if the command has its own user, environment, working directory or privileges.
     pub fn has_overrides(&self) -> bool {
-        self.user.is_some() || !self.env.is_empty() || self.working_dir.is_some()
+        self.user.is_some() || !self.env.is_empty() || self.working_dir.is_some() || self.privileged
     }
 
     /// Returns the command's own environment variables as `NAME=VALUE`.

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::client::{Client, Rpc};
 use super::grpc::{Code, Status};
 use super::wire::containerd;
-use super::{runtime_spec, user};
+use super::{capabilities, runtime_spec, user};
 use crate::domain::ids::ContainerId;
 use crate::domain::runtime::EngineErrorKind::{
     self, Conflict, ContainerNotFound, InvalidResponse, InvalidSpec, Timeout, Transient,
@@ -154,8 +154,7 @@ fn input_writer(
 }
 
 /// Builds the OCI process specification for an exec command. Copies the container's process
-/// specification, then applies the command's arguments and any user, environment or working
-/// directory overrides.
+/// specification, then applies the command's arguments and its other overrides.
 fn process_spec(
     client: &Client,
     container: &ContainerId,
@@ -187,6 +186,15 @@ fn process_spec(
         })?;
         let user = accounts.resolve(name, process.get("user").unwrap_or(&Value::Null));
         process.insert("user".to_owned(), user.map_err(|text| rpc.error(InvalidSpec, text))?);
+    }
+    if command.privileged {
+        let pid = client.inspect(container.as_str())?.map_or(0, |details| details.pid);
+        let all = capabilities::available(pid).ok_or_else(|| {
+            let kind = if pid == 0 { Conflict } else { Transient };
+            rpc.error(kind, "failed to read the capabilities of the container's shim")
+        })?;
+        let sets = json!({"bounding": all, "effective": all, "permitted": all});
+        process.insert("capabilities".to_owned(), sets);
     }
     process.insert("terminal".to_owned(), terminal.is_some().into());
     if let Some(Size { columns, rows }) = terminal {

@@ -7,6 +7,7 @@
 
 mod annotations;
 mod anonymous_volumes;
+mod capabilities;
 mod client;
 mod cni_cache;
 mod config;

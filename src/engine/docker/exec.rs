@@ -85,7 +85,7 @@ pub(super) fn start(
 ) -> EngineResult<Exec> {
     let target = format!("{}/exec", url::container(container.as_str()));
     let tty = attach.terminal.is_some();
-    let create = json!({
+    let mut create = json!({
         "AttachStdin": attach.has_input,
         "AttachStdout": true,
         "AttachStderr": true,
@@ -96,6 +96,9 @@ pub(super) fn start(
         "Env": Some(command.env_entries()).filter(|env| !env.is_empty()),
         "WorkingDir": command.working_dir,
     });
+    if command.privileged {
+        create["Privileged"] = true.into();
+    }
     // Create the exec with the short timeout of read-only calls, because a caller expects an exec
     // command to start faster than a container.
     let request = ApiRequest::post(CALL, container.as_str(), target).json(create);
