@@ -329,6 +329,8 @@ mod tests {
                 Rule::Privileged,
                 &[
                     "privileged: true",
+                    "hooks: {postStart: [{command: [a], privileged: true}]}",
+                    "hooks: {preStop: [{command: [a]}, {command: [b], privileged: true}]}",
                     "securityOpt: [seccomp=unconfined]",
                     "securityOpt: [apparmor=unconfined]",
                     "securityOpt: ['label=type:spc_t']",

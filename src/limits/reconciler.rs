@@ -165,6 +165,12 @@ pub const LOG_FILE_BYTES: u64 = 10 << 20;
 pub const LOG_FILES_KEPT: u32 = 3;
 /// Default grace period between a container's stop signal and SIGKILL.
 pub const STOP_GRACE_MS: u64 = 10_000;
+/// Default time limit for the `postStart` hooks of one container start.
+pub const POST_START_TIMEOUT_MS: u64 = 300_000;
+/// Default time limit for the `preStop` hooks of one container stop.
+pub const PRE_STOP_TIMEOUT_MS: u64 = 30_000;
+/// How often the `postStart` hooks of one container start may be interrupted before they fail.
+pub const MAX_HOOK_INTERRUPTIONS: u32 = 3;
 
 /// Timeout for replaying one journal entry, that is, for finishing one operation that an agent
 /// restart interrupted.

@@ -66,6 +66,7 @@ pub const CLUSTER_SPEC: Schema = Schema {
         "cron",
         "update",
         "stop",
+        "hooks",
         "healthCheck",
         "dependsOn",
         "schedule",
@@ -179,6 +180,18 @@ pub const CRON: Schema = Schema { path: "spec.cron", keys: &["schedule", "timeZo
 /// The keys allowed under `spec.stop` in a workload manifest.
 pub const STOP: Schema = Schema { path: "spec.stop", keys: &["signal", "grace"] };
 
+/// The keys allowed under `spec.hooks` in a workload manifest.
+pub const HOOKS: Schema = Schema {
+    path: "spec.hooks",
+    keys: &["postStart", "postStartTimeout", "preStop", "preStopTimeout"],
+};
+
+/// The keys of an item of `spec.hooks.postStart` or `spec.hooks.preStop`.
+pub const HOOK: Schema = Schema {
+    path: "spec.hooks.postStart[]",
+    keys: &["command", "user", "privileged", "workingDir", "env"],
+};
+
 /// The keys allowed under `spec.healthCheck` in a workload manifest.
 pub const HEALTH_CHECK: Schema = Schema {
     path: "spec.healthCheck",
@@ -274,6 +287,8 @@ pub const ALL: &[&Schema] = &[
     &UPDATE,
     &UPDATE_WINDOW,
     &STOP,
+    &HOOKS,
+    &HOOK,
     &HEALTH_CHECK,
     &DEPENDENCY,
     &LOG,

@@ -86,6 +86,7 @@ pub const SERVICE: Keys = Keys {
     honored: "image build pull_policy platform entrypoint command working_dir user group_add \
         environment env_file labels label_file extends profiles container_name scale deploy \
         restart stop_signal stop_grace_period healthcheck depends_on logging tty stdin_open init \
+        post_start pre_stop \
         runtime privileged read_only cap_add cap_drop security_opt sysctls ulimits pid ipc \
         shm_size oom_score_adj devices device_cgroup_rules gpus cpus cpu_quota cpu_period \
         cpu_shares cpuset mem_limit mem_reservation memswap_limit pids_limit volumes volumes_from \
@@ -108,8 +109,7 @@ pub const SERVICE: Keys = Keys {
         ("mem_swappiness", "0", "cgroup v2 has no such setting; limit swap with memswap_limit"),
         ("models", "", "bargee does not use Docker Model Runner; deploy a Model manifest instead"),
         ("oom_kill_disable", "false", "cgroup v2 has no such setting; use oom_score_adj instead"),
-        ("post_start pre_stop", "", "bargee runs no hooks; move the command into the entrypoint"),
-        ("pre_start", "", "bargee runs no hooks; make it a service and list that in depends_on"),
+        ("pre_start", "", "make the command a service, and list that in depends_on"),
         ("provider", "", "bargee only runs containers; run this service separately"),
         ("storage_opt", "", "bargee passes no options to the storage driver; remove it"),
         ("use_api_socket", "false", "mount the engine's socket under volumes instead"),
@@ -135,6 +135,7 @@ pub const BUILD_SECRET: Keys = Keys {
 
 pub const HEALTHCHECK: Keys =
     Keys::honored("test interval timeout retries start_period start_interval disable");
+pub const HOOK: Keys = Keys::honored("command user privileged working_dir environment");
 pub const LOGGING: Keys = Keys::honored("driver options");
 pub const DEPENDENCY: Keys = Keys::honored("condition restart required");
 pub const ULIMIT: Keys = Keys::honored("soft hard");
@@ -270,6 +271,7 @@ pub const ALL: &[Keys] = &[
     BUILD,
     BUILD_SECRET,
     HEALTHCHECK,
+    HOOK,
     LOGGING,
     DEPENDENCY,
     ULIMIT,

@@ -1,5 +1,6 @@
-//! Converts a Compose service's restart policy, stop settings, health check, dependencies and
-//! logging. Where bargee's default differs from Compose's, the manifest sets Compose's explicitly.
+//! Converts a Compose service's restart policy, stop settings, hooks, health check, dependencies
+//! and logging. Where bargee's default differs from Compose's, the manifest sets Compose's
+//! explicitly.
 
 use std::collections::BTreeSet;
 
@@ -31,6 +32,10 @@ pub fn fields(
         ("signal", read(members, "stop_signal", text)),
         ("grace", read(members, "stop_grace_period", grace)),
     ];
+    let hooks = [("postStart", "post_start"), ("preStop", "pre_stop")].map(|(name, key)| {
+        let list = |list: &Field| ManifestValue::list(list, items(list, |it| hook(project, it)));
+        (name, read(members, key, list))
+    });
     vec![
         ("restart", Some(restart)),
         (
@@ -38,10 +43,37 @@ pub fn fields(
             deploy.and_then(|deploy| read(deploy, "update_config", |it| update(project, it))),
         ),
         ("stop", ManifestValue::mapping(field, stop)),
+        ("hooks", ManifestValue::mapping(field, hooks)),
         ("healthCheck", read(members, "healthcheck", |field| health_check(project, field, policy))),
         ("dependsOn", depends_on(project, services, service)),
         ("log", read(members, "logging", |field| log(project, field))),
     ]
+}
+
+/// Converts an item of `post_start` or `pre_stop`.
+fn hook(project: &Project, field: &Field) -> Option<ManifestValue> {
+    let members = project.section(field, &keys::HOOK)?;
+    let Some(command) = given(&members, "command") else {
+        return field.reject("the hook has no command; set command");
+    };
+    // Docker Compose does not look up a hook's variables in the project's environment.
+    let variable = |value: &Field| {
+        if values::is_null(value) {
+            project
+                .warn(value, "is ignored, because it has no value; write ${NAME} to pass one on");
+            return None;
+        }
+        text(value)
+    };
+    let words = values::command(project, &command);
+    let pairs = [
+        ("command", words.map(|words| ManifestValue::words(&command, words))),
+        ("user", read(&members, "user", super::service::user)),
+        ("privileged", read(&members, "privileged", values::flag)),
+        ("workingDir", read(&members, "working_dir", text)),
+        ("env", read(&members, "environment", |field| values::map_values(field, variable))),
+    ];
+    ManifestValue::mapping(field, pairs)
 }
 
 /// The name of a bargee restart policy, and the complete `spec.restart` value for the manifest.

@@ -156,7 +156,7 @@ fn entrypoint(project: &Project, service: &Members) -> Option<ManifestValue> {
 
 /// Converts `user`. Like Docker, accepts an empty user or group, which `$UID:$GID` produces when
 /// the variables are not set.
-fn user(field: &Field) -> Option<ManifestValue> {
+pub fn user(field: &Field) -> Option<ManifestValue> {
     let user = field.text("a user or user:group")?.trim_end_matches(':');
     let root = if user.starts_with(':') { "0" } else { "" };
     (!user.is_empty()).then(|| ManifestValue::text(field, format!("{root}{user}")))

@@ -72,6 +72,16 @@ fn compose_keys_equal_their_native_fields() {
             "command: [b], dns: [1.1.1.1, 8.8.8.8], entrypoint: []",
         ),
         ("stop_grace_period: 1.5m", "stop: {grace: 90s}"),
+        (
+            "post_start: [{command: 'a \"b c\"', user: ':1', privileged: yes}, {command: [d]}]",
+            "hooks: {postStart: [{command: [a, b c], user: '0:1', privileged: true}, \
+             {command: [d]}]}",
+        ),
+        (
+            "pre_stop: [{command: a, working_dir: /w, environment: {A: 1}}], \
+             x-bargee: {hooks: {preStopTimeout: 2m}}",
+            "hooks: {preStop: [{command: [a], workingDir: /w, env: {A: 1}}], preStopTimeout: 2m}",
+        ),
         ("cap_add: [chown, CAP_CHOWN], cap_drop: [CHOWN, all]", "capAdd: [CHOWN], capDrop: [ALL]"),
         ("cap_add: [ALL, KILL], cap_drop: [KILL]", "capAdd: [ALL], capDrop: [KILL]"),
         ("security_opt: ['label:disable', label=disable]", "securityOpt: [label=disable]"),

@@ -30,6 +30,16 @@ impl Loader<'_> {
         self.list_to_mapping(service, "networks", |name, item| {
             tree::entry(name, tree::derived(item, tree::null()))
         });
+        for key in ["post_start", "pre_stop"] {
+            let Some(Node { value: Value::Sequence(hooks), .. }) = tree::get_mut(service, key)
+            else {
+                continue;
+            };
+            for hook in hooks.iter_mut().map(Rc::make_mut) {
+                self.list_to_mapping(hook, "environment", assignment);
+                tree::children_mut(hook, "environment").into_iter().for_each(lowercase_boolean);
+            }
+        }
         self.list_to_mapping(service, "depends_on", dependency);
         if let Some(hosts) = tree::get_mut(service, "extra_hosts") {
             self.normalize_extra_hosts(hosts);

@@ -357,6 +357,16 @@ pub const TABLE: &[FieldSupport] = &[
     emulated("spec.stop"),
     emulated("spec.stop.signal"),
     emulated("spec.stop.grace"),
+    emulated("spec.hooks"),
+    emulated("spec.hooks.postStart"),
+    emulated("spec.hooks.postStart[].command"),
+    emulated("spec.hooks.postStart[].user"),
+    emulated("spec.hooks.postStart[].privileged"),
+    emulated("spec.hooks.postStart[].workingDir"),
+    emulated("spec.hooks.postStart[].env"),
+    emulated("spec.hooks.postStartTimeout"),
+    emulated("spec.hooks.preStop"),
+    emulated("spec.hooks.preStopTimeout"),
     // The agent runs health checks itself on Podman, which relies on systemd timers for them, and
     // on containerd, because the CRI has no health checks.
     unchecked("spec.healthCheck", AGENT_UNLESS_DOCKER),

@@ -8,6 +8,7 @@ use sha2::{Digest, Sha256};
 
 use super::catalog::CatalogMount;
 use super::health_check::{Check, HealthCheck};
+use super::hooks::{Hook, HookPhase};
 use super::mount::{ConfigContent, InlineConfig, MountOptions, Propagation, Relabel, VolumeNaming};
 use super::network::{Attachment, Network, NetworkOptions, StaticAddresses, Subnet};
 use super::secret::SecretRef;
@@ -38,6 +39,8 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
         // These only affect what the agent does.
         registry: _, pull: _, restart: _, rerun: _, update: _, stop: _, depends_on: _,
         schedule: _, cron: _,
+        // The `postStart` hooks are hashed below, because they take effect only with a start.
+        hooks: _,
         // An existing container already has its volumes.
         compose: _,
         // Limits are changed in place, and storage is only accounted for.
@@ -121,6 +124,14 @@ pub fn spec_hash(manifest: &WorkloadManifest) -> SpecHash {
         hasher.field(kind.plural(), &[bind_path, if *read_only { "ro" } else { "rw" }]);
     }
     hasher.security_context(security_context);
+    for Hook { command, user, privileged, working_dir, env } in spec.hooks_of(HookPhase::PostStart)
+    {
+        hasher.texts("postStart", command);
+        hasher.option("hookUser", user.as_deref());
+        hasher.flag("hookPrivileged", *privileged);
+        hasher.option("hookWorkingDir", working_dir.as_deref());
+        env.iter().for_each(|(name, value)| hasher.field("hookEnv", &[name, value]));
+    }
     hasher.number("gpus", Some(*gpus).filter(|count| *count != 0));
     hasher.finish()
 }

@@ -6,8 +6,8 @@ use std::fmt;
 use std::path::{Component, Path, PathBuf};
 
 use super::{
-    CaCertificate, LogSpec, Mount, MountSource, Network, Password, Registry, SecurityContext,
-    SecurityOpt, Spec,
+    CaCertificate, HookPhase, LogSpec, Mount, MountSource, Network, Password, Registry,
+    SecurityContext, SecurityOpt, Spec,
 };
 
 /// The namespaces that a container can share with the host.
@@ -113,6 +113,10 @@ impl DevicePolicy {
         if self.forbids_privileged {
             if *privileged {
                 return Err(Rule::Privileged.violation("privileged containers"));
+            }
+            let phases = [HookPhase::PostStart, HookPhase::PreStop];
+            if phases.into_iter().flat_map(|it| spec.hooks_of(it)).any(|hook| hook.privileged) {
+                return Err(Rule::Privileged.violation("privileged hooks"));
             }
             if let Some(option) = security_opts.iter().find(|option| loosens_confinement(option)) {
                 return Err(Rule::Privileged.violation(format!("the security option {option}")));

@@ -14,6 +14,7 @@ use super::cron::Cron;
 use super::dependency::Dependency;
 use super::digest::Digest;
 use super::health_check::HealthCheck;
+use super::hooks::Hooks;
 use super::image_ref;
 use super::mount::{InlineConfig, MountOptions, VolumeNaming};
 use super::network::Network;
@@ -186,6 +187,8 @@ pub struct Spec {
     pub update: UpdateSpec,
     /// The signal that stops the container, and the grace period before SIGKILL.
     pub stop: StopSpec,
+    /// The commands that run in the container after its start and before its stop.
+    pub hooks: Option<Box<Hooks>>,
     /// The container's health check. With `None`, the image's own check applies, and its result is
     /// reported but never acted on.
     pub health_check: Option<HealthCheck>,
@@ -536,6 +539,7 @@ impl Spec {
             cron: None,
             update: UpdateSpec::default(),
             stop: StopSpec::default(),
+            hooks: None,
             health_check: None,
             resources: Resources::default(),
             reservations: Reservations::default(),

@@ -137,6 +137,7 @@ fn container_config(
         // The agent has added the GPUs to the CDI devices.
         reservations: _,
         // The agent implements these itself.
+        hooks: _,
         registry: _, pull: _, platform: _, restart: _, rerun: _, update: _, depends_on: _,
         cron: _,
         schedule: _, health_check: _,

@@ -28,6 +28,7 @@ pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck
         // The agent has added the GPUs to the CDI devices.
         reservations: _,
         // The agent implements these itself.
+        hooks: _,
         registry: _, pull: _, platform: _, restart: _, rerun: _, update: _, depends_on: _,
         cron: _,
         schedule: _,

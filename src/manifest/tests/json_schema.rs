@@ -21,7 +21,8 @@ fn collect_fields(node: &Value, path: &str, fields: &mut BTreeSet<String>) {
     for (key, child) in node["properties"].as_object().into_iter().flatten() {
         let path = format!("{path}.{key}");
         collect_fields(child, &path, fields);
-        // The parser has one list of keys for both of these fields.
+        // The parser has one list of keys for both fields of each pair.
+        let path = path.replace("preStop[]", "postStart[]");
         fields.insert(path[1..].replace("spec.knowledge.", "spec.models."));
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{
-    catalog, configs, cron, depends, env, health, kernel, networks, ports, render, security,
+    catalog, configs, cron, depends, env, health, hooks, kernel, networks, ports, render, security,
     volumes, window,
 };
 use crate::domain::cluster::desired::NodeSettings;
@@ -270,6 +270,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
         cron: members.optional("cron", cron::cron).map(Box::new),
         update: members.or_default("update", |field| update(field, pull, image.as_deref())),
         stop: members.or_default("stop", stop),
+        hooks: members.optional("hooks", hooks::hooks).filter(|it| **it != Default::default()),
         health_check: members.optional("healthCheck", |field| health::health_check(field, policy)),
         schedule: members.or("schedule", DEFAULT_SCHEDULE, number(0..=SCHEDULE_MAX)),
         ports: members.or_default("ports", |field| ports::ports(field, &network, context)),

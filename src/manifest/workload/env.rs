@@ -50,6 +50,13 @@ pub fn env(field: &Field) -> Option<Env> {
     all_valid.then_some(env)
 }
 
+/// Parses environment variables whose values can only be text.
+pub fn plain(field: &Field) -> Option<BTreeMap<String, String>> {
+    field.map_of("a mapping such as {NAME: value}", env_name_error, |value| {
+        value_text(value).map(str::to_owned)
+    })
+}
+
 /// Adds a variable whose value is text, `{file: /path}` or `{secret: NAME}`.
 fn add_variable(env: &mut Env, name: String, value: &Field) -> Option<()> {
     if !value.is_mapping() {

@@ -10,6 +10,7 @@ mod device_access;
 mod devices;
 pub(crate) mod env;
 mod health;
+mod hooks;
 pub(crate) mod hosts;
 mod kernel;
 mod networks;

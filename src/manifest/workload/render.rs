@@ -7,7 +7,9 @@ use serde::{Serialize, Serializer};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
-use super::{catalog, configs, depends, devices, health, kernel, networks, ports, volumes, window};
+use super::{
+    catalog, configs, depends, devices, health, hooks, kernel, networks, ports, volumes, window,
+};
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::{
     Check, ComposeService, EnvFile, HealthCheck, ItemKind, LogSpec, Reservations, Resources,
@@ -96,7 +98,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         image, registry, pull, platform, entrypoint, command, working_dir, user, tty, stdin,
         runtime, env, env_files, dotenv_files, ports, expose, mounts, configs, catalog, network,
         restart, rerun, update, stop, health_check, resources, reservations, security_context,
-        depends_on, schedule, log, compose, env_secrets, dotenv_secrets, node_env, cron,
+        depends_on, schedule, log, compose, env_secrets, dotenv_secrets, node_env, cron, hooks,
     } = spec;
     let RestartSpec { policy, max_retries, delay, max_delay, crash_loop_policy, recreate } =
         restart;
@@ -146,6 +148,7 @@ fn spec_json(key: &WorkloadKey, spec: &Spec) -> Object {
         .with("cron", cron.as_deref().map(super::cron::render))
         .with("update", update_json(update))
         .with("stop", stop)
+        .with("hooks", hooks.as_deref().map(hooks::render))
         .with("healthCheck", health_check.as_ref().map(health_check_json))
         .with("dependsOn", depends::render(depends_on, &key.application))
         .with("schedule", schedule)
