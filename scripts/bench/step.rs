@@ -488,6 +488,7 @@ fn record(n: usize) -> Result<WorkloadRecord> {
         image_id: format!("sha256:{n:064x}"),
         stop_signal: None,
         health: None,
+        post_start: None,
     };
     let current = ContainerRecord {
         name: ContainerName::new(format!("bargee-w-{n}-0123abcd")),

@@ -104,6 +104,8 @@ impl StatusCache {
             | Effect::Catalog(_)
             | Effect::Respond(..)
             | Effect::Log(..)
+            | Effect::RunHooks(_)
+            | Effect::CancelHooks(_)
             | Effect::Drained(_) => return Some(effect),
         }
         if is_status {

@@ -19,6 +19,7 @@ use super::engine::recovery::RecoveryCommand;
 use super::images::{gc, poll};
 use super::snapshots;
 use super::workers::catalog::CatalogWorkers;
+use super::workers::hooks::HookThreads;
 use super::workers::operation::Job;
 use super::workers::prober::ProberHandle;
 use super::workers::puller::PullJob;
@@ -92,6 +93,7 @@ struct PendingWork {
     /// The steps for snapshots, which each get a thread. The shutdown does not wait for them.
     snapshots: Vec<(OperationId, Box<SnapshotRequest>)>,
     snapshots_in_flight: HashSet<OperationId>,
+    hooks: HookThreads,
     /// The running image pulls. They need no queue, because the reconciler limits their number.
     pulls_in_flight: HashMap<PullId, Arc<Cancel>>,
 }
@@ -186,6 +188,7 @@ impl Monitor {
                 self.step(Event::Stopping);
                 self.work.drop_queues();
                 self.work.pulls_in_flight.values().for_each(|cancel| cancel.cancel());
+                self.work.hooks.cancel_all();
             }
         }
     }
@@ -234,6 +237,9 @@ impl Monitor {
                 Effect::RemoveUnusedImage(candidates) => gc::start_step(&self.context, candidates),
                 Effect::List(id) => self.work.jobs.add_list(id),
                 Effect::Probe(uid, target) => self.senders.probes.set_target(uid, target),
+                Effect::RunHooks(_) if self.shutdown_deadline_ms.is_some() => {}
+                Effect::RunHooks(run) => self.work.hooks.start(&self.context, *run),
+                Effect::CancelHooks(id) => self.work.hooks.cancel(id),
                 Effect::Identify => engine.identity_requested.store(true, Ordering::Release),
                 Effect::ReopenStream => {
                     engine.reopen_requested.store(true, Ordering::Release);
@@ -275,7 +281,9 @@ impl Monitor {
         let Some(deadline_ms) = self.shutdown_deadline_ms else { return false };
         self.work.drop_queues();
         let timed_out = clock::boot_ms() >= deadline_ms;
-        let operations_in_flight = self.work.jobs.in_flight() + self.work.starts_in_flight.len();
+        let operations_in_flight = self.work.jobs.in_flight()
+            + self.work.starts_in_flight.len()
+            + self.work.hooks.in_flight();
         if !timed_out && (operations_in_flight > 0 || self.work.commits_in_flight > 0) {
             return false;
         }
@@ -346,6 +354,7 @@ impl PendingWork {
             Event::OperationDone(operation, _) if self.snapshots_in_flight.remove(operation) => {}
             Event::OperationDone(operation, _) => self.jobs.finish_operation(*operation),
             Event::ListDone(..) => self.jobs.finish_list(),
+            Event::HooksDone(_, id, _) => self.hooks.finish(*id),
             Event::PullDone(pull, _) => drop(self.pulls_in_flight.remove(pull)),
             Event::Committed(commit, result) => {
                 self.commits_in_flight -= 1;

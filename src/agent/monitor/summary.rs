@@ -99,6 +99,7 @@ pub fn trigger(event: &Event) -> &'static str {
         Event::PoolsStalled(_) => "threads",
         Event::PolicyViolations(_) => "policy",
         Event::ProbeResult(..) => "health-check",
+        Event::HooksDone(..) => "hook",
     }
 }
 

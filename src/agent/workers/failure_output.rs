@@ -1,5 +1,5 @@
 //! Prepares the container output that the agent keeps: the last log lines of a failed update, and
-//! the output of health checks. The workload's secret values are redacted from both.
+//! the output of health checks and hooks. The workload's secret values are redacted.
 
 use std::io::{ErrorKind, Read};
 
@@ -7,7 +7,9 @@ use crate::agent::AgentContext;
 use crate::agent::panic::catch_panic;
 use crate::domain::ids::{ContainerId, Uid};
 use crate::domain::runtime::redact::{last_lines, with_secret_files};
-use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult, HealthResult, health};
+use crate::domain::runtime::{
+    EngineError, EngineErrorKind, EngineResult, Environment, HealthResult, health,
+};
 use crate::domain::spec::{ConfigContent, WorkloadManifest};
 use crate::domain::status::WorkloadStatus;
 use crate::engine::LogOptions;
@@ -16,7 +18,7 @@ use crate::limits::{FAILED_OUTPUT_BYTES, FAILED_OUTPUT_LINES, LOG_CHUNK_BYTES, S
 /// How many bytes to keep from the end of a container's log. Includes extra space for one whole
 /// secret value, so that a secret is still redacted when a long line is truncated in the middle of
 /// that secret.
-const READ_BYTES: usize = SECRET_BYTES + FAILED_OUTPUT_BYTES;
+pub(super) const READ_BYTES: usize = SECRET_BYTES + FAILED_OUTPUT_BYTES;
 
 /// Returns the last lines of the container's log, with its secrets redacted. The container may be
 /// from an older revision than `manifest`, with other versions of the secrets.
@@ -29,11 +31,21 @@ pub fn read(
     let environment = engine.environment(id)?;
     let tail = Some(FAILED_OUTPUT_LINES as u64);
     let log = engine.logs(id, LogOptions { follow: false, tail })?;
+    redact(context, &environment, manifest, &read_tail(log))
+}
+
+/// Returns the last lines of `output` without the secrets of a container that has `environment`.
+pub(super) fn redact(
+    context: &AgentContext,
+    environment: &Environment,
+    manifest: &WorkloadManifest,
+    output: &[u8],
+) -> EngineResult<String> {
     let workloads = context.status_cache.workloads();
     let named = workloads.iter().filter(|status| status.manifest.key == manifest.key);
     let files = secret_files(context, named.flat_map(|it| revisions(it)).chain([manifest]))?;
     let secrets = with_secret_files(environment.secrets(Some(&manifest.spec)), &files);
-    Ok(last_lines(&read_tail(log), &secrets))
+    Ok(last_lines(output, &secrets))
 }
 
 /// Returns the manifests that the workload's containers may have.

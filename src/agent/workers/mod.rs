@@ -5,6 +5,7 @@ pub(crate) mod catalog;
 pub(crate) mod devices;
 mod failure_output;
 mod file_owners;
+pub(crate) mod hooks;
 mod image_swap;
 pub(crate) mod inline_configs;
 pub(crate) mod operation;

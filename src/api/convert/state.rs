@@ -47,6 +47,9 @@ pub(super) fn reason(status: &WorkloadStatus) -> Reason {
         Detail::Pulling(pull) | Detail::Updating(_, UpdateStep::Pulling(pull)) => pull_reason(pull),
         Detail::Creating => Reason::ContainerCreating,
         Detail::Starting => Reason::ContainerStarting,
+        Detail::PostStartHooks => Reason::RunningPostStartHook,
+        Detail::PostStartFailed(_) => Reason::PostStartHookError,
+        Detail::PreStopHooks => Reason::RunningPreStopHook,
         Detail::StartBackOff { .. } if status.pull.failed && is_refused => Reason::ImageNotTrusted,
         Detail::RolledBack { .. } | Detail::JobUpdateFailed { .. } if is_refused => {
             Reason::ImageNotTrusted
@@ -132,6 +135,7 @@ fn pull_reason(pull: &Pull) -> Reason {
 /// `None` if the process simply exited.
 fn exit_reason(exit: &Exit) -> Option<Reason> {
     match exit.reason {
+        _ if exit.post_start_failed => Some(Reason::PostStartHookError),
         _ if exit.unhealthy => Some(Reason::Unhealthy),
         _ if exit.oom_killed => Some(Reason::OomKilled),
         ExitReason::Exited { .. } => None,

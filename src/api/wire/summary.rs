@@ -109,6 +109,7 @@ impl Workload {
             Reason::CrashLoopBackOff
             | Reason::OomKilled
             | Reason::ContainerLost
+            | Reason::PostStartHookError
             | Reason::Unhealthy
                 if self.pid == 0 =>
             {
@@ -280,6 +281,7 @@ fn is_failure(reason: Reason) -> bool {
         | ImageNotTrusted
         | StartBackOff
         | SpecRejected
+        | PostStartHookError
         | Unhealthy
         | RolledBack
         | UpdateFailed
@@ -315,6 +317,8 @@ fn is_failure(reason: Reason) -> bool {
         | RestoringSnapshot
         | ContainerCreating
         | ContainerStarting
+        | RunningPostStartHook
+        | RunningPreStopHook
         | Running
         | Updating
         | VerifyingRollout

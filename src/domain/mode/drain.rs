@@ -72,6 +72,12 @@ impl NodeMode {
         Some(self.drain.as_ref()?.per_container.unwrap_or(configured))
     }
 
+    /// Returns how long a container's `preStop` hooks may take at most, if a drain limits that.
+    pub fn drain_hook_limit(&self) -> Option<Millis> {
+        let drain = self.drain.as_ref()?;
+        if drain.timed_out { Some(Millis(0)) } else { drain.per_container }
+    }
+
     /// Starts a drain, which stops all workloads before the agent exits. `per_container` overrides
     /// the grace period of every stop, including the stops that are already in progress.
     pub fn begin_drain(&mut self, cx: &mut Cx, per_container: Option<Millis>) {

@@ -77,7 +77,7 @@ impl Operations {
         let dispatch = match (write_ahead, kind) {
             (WriteAhead::Nothing, _) => Dispatch::Sent,
             (_, InFlightKind::Start(_)) => Dispatch::AfterCommitOr(latest),
-            (_, InFlightKind::Signal(_)) if workload.must_stop_for_disconnect(now) => {
+            _ if kind.may_begin_stop() && workload.must_stop_for_disconnect(now) => {
                 Dispatch::AfterCommitOr(latest)
             }
             _ => Dispatch::AfterCommit,

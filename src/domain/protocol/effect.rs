@@ -6,6 +6,7 @@ use std::sync::Arc;
 use crate::domain::ids::{ListId, OperationId, PullId, RequestId, TaskId, Uid};
 use crate::domain::protocol::catalog::CatalogEffect;
 use crate::domain::protocol::commit::Commit;
+use crate::domain::protocol::hooks::HookRun;
 use crate::domain::protocol::operation::Operation;
 use crate::domain::protocol::poll::PollRequest;
 use crate::domain::protocol::response::Response;
@@ -42,6 +43,10 @@ pub enum Effect {
     /// Start running health probes against the given running container. `None` stops probing the
     /// workload.
     Probe(Uid, Option<ProbeTarget>),
+    /// Run hooks in a container, and answer with `Event::HooksDone`.
+    RunHooks(Box<HookRun>),
+    /// Kill the running hook of this run, and skip the rest. The run's outcome is ignored.
+    CancelHooks(OperationId),
     /// Ask the engine for its ID before next listing its containers, to detect whether the engine
     /// was replaced.
     Identify,

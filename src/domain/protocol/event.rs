@@ -10,6 +10,7 @@ use crate::domain::ids::{
 };
 use crate::domain::protocol::catalog::CatalogEvent;
 use crate::domain::protocol::commit::CommitError;
+use crate::domain::protocol::hooks::HookOutcome;
 use crate::domain::protocol::managed::ManagedSnapshot;
 use crate::domain::protocol::operation::OperationResult;
 use crate::domain::protocol::poll::PolledImage;
@@ -71,6 +72,8 @@ pub enum Event {
     /// The health probes that the agent runs for this workload produced a different result than
     /// before.
     ProbeResult(Uid, ProbeResult),
+    /// A run of this workload's hooks has ended.
+    HooksDone(Uid, OperationId, HookOutcome),
     /// The state database IDs of other bargee agents running on this device that own containers in
     /// the next container list.
     PeerAgents(BTreeSet<StoreId>),

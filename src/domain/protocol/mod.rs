@@ -5,6 +5,7 @@ mod commit;
 mod create_request;
 mod effect;
 pub mod event;
+mod hooks;
 mod managed;
 pub mod operation;
 mod poll;
@@ -17,6 +18,7 @@ pub use commit::{Commit, CommitError, Write};
 pub use create_request::CreateRequest;
 pub use effect::{DrainOutcome, Effect, Level};
 pub use event::{ContainerAction, ContainerEvent, Event, ImageGcStep, MigrationProgress, Pool};
+pub use hooks::{HookOutcome, HookRun};
 pub use managed::{ManagedSnapshot, ManagedWorkload};
 pub(crate) use operation::StartLimits;
 pub use operation::{

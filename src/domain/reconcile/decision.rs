@@ -41,6 +41,8 @@ pub enum Decision {
     /// Persist a stop request, then send the stop signal to the workload's current container, its
     /// replacement, its predecessor or one queued for removal.
     Stop(Slot),
+    /// Send the stop signal to a container whose `preStop` hooks have ended or timed out.
+    SignalAfterHooks(Slot),
     /// Send SIGKILL to one of the workload's containers, because its stop grace period has expired.
     Kill(Slot),
     /// Change the resource limits of the running container.

@@ -2,7 +2,9 @@
 //! start order, in parallel where the order allows, and nothing is created or started.
 
 use crate::domain::reconcile::decision::{Decision, plan_inspect};
-use crate::domain::reconcile::stop::{plan_retired, plan_stop_any, stop_previous};
+use crate::domain::reconcile::stop::{
+    plan_delayed_signal, plan_retired, plan_stop_any, stop_previous,
+};
 use crate::domain::time::BootInstant;
 use crate::domain::workload::{Slot, Workload};
 
@@ -11,6 +13,9 @@ use crate::domain::workload::{Slot, Workload};
 pub fn plan(workload: &Workload, may_stop: bool, now: BootInstant) -> Decision {
     if let Some(inspect) = plan_inspect(workload, &Slot::IN_USE) {
         return inspect;
+    }
+    if let Some(signal) = plan_delayed_signal(workload, now) {
+        return signal;
     }
     if !may_stop || is_stopped(workload) {
         return Decision::Nothing;

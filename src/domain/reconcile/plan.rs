@@ -8,7 +8,8 @@ use super::{drain, namespace_owner, snapshot};
 use crate::domain::reconcile::blocker::{Query, find_blocker};
 use crate::domain::reconcile::decision::{Decision, DependencyGate, plan_inspect};
 use crate::domain::reconcile::stop::{
-    is_removal_urgent, plan_previous, plan_retired, plan_stop, plan_stop_any, plan_stopped,
+    is_removal_urgent, plan_delayed_signal, plan_previous, plan_retired, plan_stop, plan_stop_any,
+    plan_stopped,
 };
 use crate::domain::reconcile::update::{plan_image_eviction, plan_update};
 use crate::domain::record::Desired;
@@ -106,6 +107,9 @@ fn decide(workload: &Workload, inputs: &PlanContext) -> Decision {
     let now = inputs.context.now.instant;
     if workload.stop_state().pending_kill.is_some() && !workload.needs_inspect(Slot::Current) {
         return Decision::OperatorKill;
+    }
+    if let Some(signal) = plan_delayed_signal(workload, now) {
+        return signal;
     }
     // First remove an old container that is queued for removal and may still be running, because
     // its replacement cannot start until then. Other containers are removed when the workload has

@@ -282,8 +282,17 @@ fn summarize_engine_lost(workload: &Workload) -> StatusSummary {
 }
 
 fn summarize_stopping(workload: &Workload, cause: StopCause) -> StatusSummary {
-    let reason = StatusReason::Stopping { cause, killed: workload.was_killed() };
-    summary(State::StoppingRequestedAtRuntime, RuntimeState::Stopping, reason)
+    let stopping =
+        |reason| summary(State::StoppingRequestedAtRuntime, RuntimeState::Stopping, reason);
+    if let Some((Slot::Current, at)) = workload.delayed_stop_signal() {
+        return stopping(StatusReason::PreStopHooks).until(Some(at));
+    }
+    if matches!(cause, StopCause::Unhealthy { .. })
+        && let Some(error) = workload.post_start_error()
+    {
+        return stopping(StatusReason::PostStartFailed(error.clone()));
+    }
+    stopping(StatusReason::Stopping { cause, killed: workload.was_killed() })
         .until(workload.stop_state().deadline)
 }
 
@@ -368,6 +377,11 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
             None => StopCause::RestartOrUpdate,
         };
         return summarize_stopping(workload, cause);
+    }
+    if workload.awaits_post_start() {
+        let failed = workload.post_start_error().cloned().map(StatusReason::PostStartFailed);
+        let reason = failed.unwrap_or(StatusReason::PostStartHooks);
+        return summary(State::PendingStarting, RuntimeState::Starting, reason);
     }
     let running = |reason| summary(State::RunningOk, RuntimeState::Running, reason);
     if let Some(failed) = workload.failed_update().filter(|_| workload.update_in_backoff()) {

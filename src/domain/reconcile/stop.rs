@@ -27,6 +27,15 @@ pub(crate) fn plan_stop(workload: &Workload, slot: Slot, now: BootInstant) -> Op
     })
 }
 
+/// Returns the decision to send a stop signal that `preStop` hooks have delayed, once it is due.
+pub(super) fn plan_delayed_signal(workload: &Workload, now: BootInstant) -> Option<Decision> {
+    let (slot, at) = workload.delayed_stop_signal()?;
+    // A hook may have ended the container.
+    let next =
+        if workload.needs_inspect(slot) { Decision::Inspect } else { Decision::SignalAfterHooks };
+    (at <= now).then_some(next(slot))
+}
+
 /// Returns the next step in stopping the workload's new container, or else its current one.
 pub(super) fn plan_stop_any(workload: &Workload, now: BootInstant) -> Option<Decision> {
     plan_stop(workload, Slot::Next, now).or_else(|| plan_stop(workload, Slot::Current, now))

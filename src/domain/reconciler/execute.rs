@@ -137,19 +137,11 @@ impl Reconciler {
                     WriteAhead::record_if(workload.is_dirty() && has_run && can_write);
                 Call::new(InFlightKind::Start(slot), op, write_ahead)
             }
-            Decision::Stop(slot) => {
+            Decision::Stop(slot) => self.prepare_stop(uid, slot)?,
+            Decision::SignalAfterHooks(slot) => {
                 let signal = mode.stop_signal(workload.stop_signal(slot));
-                let grace = mode.drain_grace(manifest.spec.stop.grace);
-                let op =
-                    OperationKind::Signal(workload.prepare_stop(slot, grace, context)?, signal);
-                // Persist the stop before signaling the container, so that its exit is never
-                // mistaken for a crash. This is unnecessary for containers queued for removal or
-                // kept for rollback, because the agent ignores their exits. A full disk must not
-                // keep a container running while its replacement starts on another node.
-                let skips_write =
-                    cx.store.is_failing() && workload.must_stop_for_disconnect(context.now.instant);
-                let write_ahead = WriteAhead::record_if(slot.may_run() && !skips_write);
-                Call::new(InFlightKind::Signal(slot), op, write_ahead)
+                let id = workload.prepare_delayed_signal(slot, context.now.instant)?;
+                Call::unrecorded(InFlightKind::Signal(slot), OperationKind::Signal(id, signal))
             }
             Decision::Kill(slot) => {
                 let id = workload.prepare_kill(slot, context.now.instant)?;
@@ -190,6 +182,28 @@ impl Reconciler {
             }
             _ => return None,
         })
+    }
+
+    /// Prepares the engine call that begins a container's stop.
+    fn prepare_stop(&mut self, uid: &Uid, slot: Slot) -> Option<Call> {
+        let Self { cx, mode, .. } = self;
+        let context = cx.env.context();
+        let now = context.now.instant;
+        let workload = cx.workloads.get_mut(uid)?;
+        let signal = mode.stop_signal(workload.stop_signal(slot));
+        let grace = mode.drain_grace(workload.record().manifest.spec.stop.grace);
+        let id = workload.prepare_stop(slot, grace, context)?;
+        // Persist the stop before signaling the container, so that its exit is never mistaken for a
+        // crash. This is unnecessary for containers queued for removal or kept for rollback,
+        // because the agent ignores their exits. A full disk must not keep a container running
+        // while its replacement starts on another node.
+        let skips_write = cx.store.is_failing() && workload.must_stop_for_disconnect(now);
+        let write_ahead = WriteAhead::record_if(slot.may_run() && !skips_write);
+        if workload.delay_stop_signal(slot, mode.drain_hook_limit(), now) {
+            let op = OperationKind::Inspect(ContainerRef::Id(id));
+            return Some(Call::new(InFlightKind::Inspect(slot), op, write_ahead));
+        }
+        Some(Call::new(InFlightKind::Signal(slot), OperationKind::Signal(id, signal), write_ahead))
     }
 
     /// Prepares the engine call that checks the preconditions of an update.

@@ -56,6 +56,7 @@ pub use pass::PassStats;
 mod clock;
 mod commits;
 mod execute;
+mod hooks;
 mod mode;
 mod pass;
 mod publish;
@@ -263,6 +264,7 @@ impl Reconciler {
             Event::PoolsStalled(pools) => report_stalled_pools(cx, &pools),
             Event::PolicyViolations(found) => self.on_policy_violations(&found),
             Event::ProbeResult(uid, result) => handle_probe_result(cx, uid, result),
+            Event::HooksDone(uid, id, outcome) => self.on_hooks_done(&uid, id, outcome),
             Event::PeerAgents(stores) => engine.set_peer_agents(stores),
             Event::ListDone(list, result) => {
                 if let Some(orphans) = engine.on_container_list(cx, &self.journal, list, result) {
@@ -435,6 +437,9 @@ impl Reconciler {
         self.resources.assign_cpus(&mut self.cx);
         if workload.probe_target().is_some() {
             self.cx.out.emit(Effect::Probe(uid.clone(), None));
+        }
+        if let Some(id) = workload.running_hooks() {
+            self.cx.out.emit(Effect::CancelHooks(id));
         }
         self.publish_removed(&workload);
     }

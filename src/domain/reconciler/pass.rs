@@ -113,6 +113,7 @@ impl Reconciler {
         self.resources.gpus.begin_pass(uid);
         let is_idle = !self.engine.is_ready() || self.cx.env.suspended;
         self.engine_recovery.track(&mut self.cx, uid);
+        self.expire_hooks(uid);
         let context = self.cx.env.context();
         let Some(workload) = self.cx.workloads.get_mut(uid) else { return };
         self.pass_stats.due += 1;
@@ -195,6 +196,7 @@ impl Reconciler {
         }
         self.dependencies.record_waits(&mut self.cx, uid, is_waiting, self.engine.is_ready());
         self.polls.queue_if_due(&self.cx, uid);
+        self.update_hooks(uid);
         self.schedule_requeue(uid);
         self.journal.resolve_finished_entries(&mut self.cx, uid);
         self.cx.queue_flush_if_dirty(uid);

@@ -4,6 +4,7 @@ use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use crate::domain::ids::{ContainerId, ContainerName, SpecHash, Uid};
+use crate::domain::message::Message;
 use crate::domain::record::BootScopedInstant;
 use crate::domain::record::resources::AppliedResources;
 use crate::domain::runtime::{
@@ -137,6 +138,17 @@ pub struct Run {
     pub stop_signal: Option<String>,
     /// The container's health since its latest start, if it has a health check.
     pub health: Option<RunHealth>,
+    /// The result of the `postStart` hooks, once they have ended.
+    pub post_start: Option<Box<PostStartResult>>,
+}
+
+/// The result of the `postStart` hooks for one execution of a container.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum PostStartResult {
+    /// The last hook succeeded at this time, in the boot of [`Run::since`].
+    Succeeded(BootInstant),
+    /// A hook failed with this error.
+    Failed(Message),
 }
 
 /// A container stop that the agent initiated. It is persisted before the signal is sent, so that
@@ -177,8 +189,11 @@ pub struct Exit {
     pub oom_killed: bool,
     /// True if the container was stopped by something like a reboot or a requested stop.
     pub interrupted: bool,
-    /// True if the agent stopped the container because it was unhealthy.
+    /// True if the agent stopped the container because its health check or a `postStart` hook had
+    /// failed.
     pub unhealthy: bool,
+    /// True if the exit is `unhealthy` because of a `postStart` hook.
+    pub post_start_failed: bool,
     /// True if the container exited so shortly before the agent was stopped that a system shutdown
     /// may have caused it. If the next agent finds that the device rebooted, the exit does not
     /// count as a failure and the workload runs again.
@@ -210,6 +225,9 @@ impl Exit {
     /// Describes the exit in words, such as `exited with code 1`.
     pub fn description(&self) -> String {
         let summary = match self.reason {
+            _ if self.post_start_failed => {
+                return "stopped because a postStart hook failed".to_owned();
+            }
             _ if self.unhealthy => return "stopped because it was unhealthy".to_owned(),
             ExitReason::Exited { code, .. } if self.oom_killed => {
                 format!("ran out of memory (exit code {code})")
@@ -251,6 +269,7 @@ impl Exit {
             oom_killed: false,
             interrupted: false,
             unhealthy: false,
+            post_start_failed: false,
             maybe_shutdown: false,
             start_requested: false,
         }

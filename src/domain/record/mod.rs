@@ -18,7 +18,8 @@ mod snapshot;
 
 pub use assignment::{AppliedAssignment, AppliedChange};
 pub use container::{
-    ContainerRecord, Exit, ExitReason, NextStart, RollbackTarget, Run, RunHealth, StopRequest,
+    ContainerRecord, Exit, ExitReason, NextStart, PostStartResult, RollbackTarget, Run, RunHealth,
+    StopRequest,
 };
 pub use cron::CronState;
 pub use journal_entry::{Entry, Intent, Seq};

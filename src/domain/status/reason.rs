@@ -40,6 +40,12 @@ pub enum StatusReason {
     Creating,
     /// The engine is starting the container.
     Starting,
+    /// The container has started, and its `postStart` hooks have not ended.
+    PostStartHooks,
+    /// A `postStart` hook failed with this error, so the container is being stopped.
+    PostStartFailed(Message),
+    /// The container's `preStop` hooks are running, and the stop signal follows them.
+    PreStopHooks,
     /// A pull, create or start failed, and is retried after a delay.
     StartBackOff {
         /// Why the last attempt to pull the image, or to create or start the container, failed.
@@ -291,6 +297,10 @@ impl StatusReason {
             }
             Self::Creating => "being created".into(),
             Self::Starting => "being started".into(),
+            Self::PostStartHooks => "waiting for the postStart hooks".into(),
+            Self::PostStartFailed(error) => error.clone().and("stopping the container"),
+            Self::PreStopHooks if when.is_empty() => "the stop signal follows the hooks".into(),
+            Self::PreStopHooks => format!("the stop signal follows{when} at the latest").into(),
             Self::StartBackOff { error, next_attempt } => {
                 error.clone().and(format!("attempt {next_attempt}{when}"))
             }

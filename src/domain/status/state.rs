@@ -227,6 +227,12 @@ pub enum Reason {
     ContainerCreating,
     /// The engine is starting the container.
     ContainerStarting,
+    /// The container has started, and is not ready until its `postStart` hooks have succeeded.
+    RunningPostStartHook,
+    /// A `postStart` hook failed, so the container is or was stopped.
+    PostStartHookError,
+    /// The container's `preStop` hooks are running, and the stop signal follows them.
+    RunningPreStopHook,
     /// Another kind of attempt failed and will be retried.
     StartBackOff,
     /// The engine rejected the spec repeatedly, and the agent gave up.

@@ -181,10 +181,11 @@ impl Workload {
             return false;
         }
         if self.may_be_running(Slot::Current) {
-            return !self.is_engine_lost() && !self.is_being_stopped();
+            return !self.is_engine_lost() && !self.is_being_stopped() && !self.awaits_post_start();
         }
         let exit = self.record.runs.last_exit.as_ref().filter(|exit| !exit.forces_restart());
-        let has_exited = exit.is_some_and(|exit| exit.started_at_ns.is_some());
+        let has_exited =
+            exit.is_some_and(|exit| exit.started_at_ns.is_some() && !exit.post_start_failed);
         let run = self.record.current_run().filter(|_| !self.is_engine_lost());
         let ran_in_this_boot = run.is_some_and(|run| run.since.boot == *context.boot);
         has_exited && !self.needs_update() && (ran_in_this_boot || self.has_finished())

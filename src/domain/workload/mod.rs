@@ -20,6 +20,7 @@ mod events;
 mod failure_log;
 mod gpus;
 pub mod health;
+mod hooks;
 mod names;
 pub mod namespace_owner;
 mod observe;
@@ -126,6 +127,7 @@ pub struct Workload {
     restart: restart::RestartState,
     rollout: rollout::RolloutState,
     probe: health::ProbeState,
+    hooks: hooks::HookState,
     stop: stop::StopState,
     cleanup: retire::CleanupState,
 }
@@ -156,6 +158,7 @@ impl Workload {
             restart: restart::RestartState { logged, ..Default::default() },
             rollout: Default::default(),
             probe: Default::default(),
+            hooks: Default::default(),
             stop: Default::default(),
             cleanup: Default::default(),
         }

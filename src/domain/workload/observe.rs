@@ -263,6 +263,7 @@ impl Workload {
             image_id: details.image_id.clone(),
             stop_signal: details.stop_signal.clone(),
             health: RunHealth::after_inspect(health, details, context.now.instant, stable),
+            post_start: known.and_then(|run| run.post_start.clone()),
         };
         if known == Some(&run) {
             return;

@@ -107,6 +107,14 @@ pub enum InFlightKind {
     DeleteRecord(CommitId),
 }
 
+impl InFlightKind {
+    /// Returns true if an operation of this kind begins a stop, given that it waits for a commit. A
+    /// stop with `preStop` hooks begins with an inspect.
+    pub fn may_begin_stop(self) -> bool {
+        matches!(self, Self::Signal(_) | Self::Inspect(_))
+    }
+}
+
 /// Which kind of engine call last timed out for a workload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum LastTimeout {
@@ -215,7 +223,10 @@ impl Workload {
         self.mark_dirty();
         let is_waiting = |op: &mut InFlight| op.id == id && op.dispatch != Dispatch::Sent;
         let Some(canceled) = self.operation.in_flight.take_if(is_waiting) else { return false };
-        if matches!(canceled.kind, InFlightKind::Signal(_)) && !self.stop.is_repeated {
+        if canceled.kind.may_begin_stop() {
+            self.hooks.stop = None;
+        }
+        if canceled.kind.may_begin_stop() && !self.stop.is_repeated {
             // The stop signal was never sent, so drop the stop request. A later exit then does not
             // count as requested, and an unhealthy container that recovers before the retry keeps
             // running.

@@ -95,7 +95,7 @@ impl Workload {
             self.next_run_at(context),
         ];
         let deadlines = deadlines.into_iter().flatten().chain(self.lease_deadlines());
-        deadlines.filter(|&at| at > context.now.instant).min()
+        deadlines.chain(self.hook_deadlines()).filter(|&at| at > context.now.instant).min()
     }
 
     /// Returns the workload's position in the stop order when all workloads are stopped (a drain).

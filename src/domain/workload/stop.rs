@@ -119,7 +119,7 @@ impl Workload {
         self.stop.pending_kill.take()
     }
 
-    fn stop_deadline_mut(&mut self, slot: Slot) -> &mut Option<BootInstant> {
+    pub(super) fn stop_deadline_mut(&mut self, slot: Slot) -> &mut Option<BootInstant> {
         match slot {
             Slot::Current | Slot::Next => &mut self.stop.deadline,
             Slot::Retired => &mut self.cleanup.retired_deadline,
@@ -130,6 +130,7 @@ impl Workload {
     /// Shortens the grace periods of the workload's container stops in progress, so that they end
     /// by `latest`.
     pub fn shorten_stops(&mut self, latest: BootInstant) {
+        self.hooks.stop.iter_mut().for_each(|stop| stop.shorten(latest));
         for slot in [Slot::Current, Slot::Retired, Slot::Previous] {
             let deadline = self.stop_deadline_mut(slot);
             *deadline = deadline.map(|at| at.min(latest));
@@ -161,7 +162,7 @@ impl Workload {
         })
     }
 
-    /// Returns true if a stop signal was sent to the current container and it has not exited yet.
+    /// Returns true if the current container's stop has begun and it has not exited yet.
     pub fn is_being_stopped(&self) -> bool {
         let recorded = self.stop.deadline.is_some() && self.stop_is_recorded(Slot::Current);
         recorded && self.may_be_running(Slot::Current)

@@ -19,9 +19,9 @@ use crate::domain::ids::{BootId, ContainerId, ContainerName, SnapshotId, SpecHas
 use crate::domain::message::Message;
 use crate::domain::record::{
     Backoff, BootScopedInstant, ContainerRecord, CronState, DesiredRevision, Errors, Exit,
-    ExitReason, FailedUpdate, FailureOutput, Fallback, NextStart, RequestCount, Requests,
-    RestartHistory, Retry, RollbackTarget, Run, RunHealth, RunHistory, StopRequest, UndoTarget,
-    WorkloadRecord,
+    ExitReason, FailedUpdate, FailureOutput, Fallback, NextStart, PostStartResult, RequestCount,
+    Requests, RestartHistory, Retry, RollbackTarget, Run, RunHealth, RunHistory, StopRequest,
+    UndoTarget, WorkloadRecord,
 };
 use crate::domain::runtime::{Health, PublishedPort};
 use crate::domain::spec::Digest;
@@ -264,6 +264,15 @@ struct RunRow {
     stop_signal: Option<String>,
     #[serde(skip_serializing_if = "is_default")]
     health: Option<HealthRow>,
+    #[serde(skip_serializing_if = "is_default")]
+    post_start: Option<PostStartRow>,
+}
+
+#[derive(Serialize, Deserialize, PartialEq)]
+#[serde(rename_all = "camelCase")]
+enum PostStartRow {
+    SucceededMs(u64),
+    Failed(String),
 }
 
 #[derive(Serialize, Deserialize, PartialEq)]
@@ -326,6 +335,8 @@ struct ExitRow {
     interrupted: bool,
     #[serde(default, skip_serializing_if = "is_default")]
     unhealthy: bool,
+    #[serde(default, skip_serializing_if = "is_default")]
+    post_start_failed: bool,
     #[serde(rename = "inDoubt", default, skip_serializing_if = "is_default")]
     maybe_shutdown: bool,
 }
@@ -589,6 +600,10 @@ impl RunRow {
             image_id: run.image_id.clone(),
             stop_signal: run.stop_signal.clone(),
             health: run.health.as_ref().map(HealthRow::from_domain),
+            post_start: run.post_start.as_deref().map(|result| match result {
+                PostStartResult::Succeeded(at) => PostStartRow::SucceededMs(at.0),
+                PostStartResult::Failed(error) => PostStartRow::Failed(error.full().to_owned()),
+            }),
         }
     }
 
@@ -603,6 +618,14 @@ impl RunRow {
             image_id: self.image_id,
             stop_signal: self.stop_signal,
             health: self.health.and_then(HealthRow::into_domain),
+            post_start: self.post_start.map(|row| {
+                Box::new(match row {
+                    PostStartRow::SucceededMs(ms) => PostStartResult::Succeeded(BootInstant(ms)),
+                    PostStartRow::Failed(text) => {
+                        PostStartResult::Failed(Message::from_stored(text))
+                    }
+                })
+            }),
         }
     }
 }
@@ -681,6 +704,7 @@ impl ExitRow {
             // container was interrupted, for example by a reboot, or if a start was requested.
             interrupted: exit.forces_restart(),
             unhealthy: exit.unhealthy,
+            post_start_failed: exit.post_start_failed,
             maybe_shutdown: exit.maybe_shutdown,
         }
     }
@@ -696,6 +720,7 @@ impl ExitRow {
             oom_killed: self.oom_killed,
             interrupted: self.interrupted,
             unhealthy: self.unhealthy,
+            post_start_failed: self.post_start_failed,
             maybe_shutdown: self.maybe_shutdown,
             ..Exit::new(container, NonZeroU64::new(self.started_at_ns), reason)
         }

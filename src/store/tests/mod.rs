@@ -338,6 +338,7 @@ fn exit() -> Exit {
         oom_killed: true,
         interrupted: true,
         unhealthy: true,
+        post_start_failed: true,
         maybe_shutdown: true,
         ..Exit::new(Some(ContainerId::new("c2")), std::num::NonZeroU64::new(6), reason)
     }
@@ -361,6 +362,10 @@ fn container_record(number: u64) -> ContainerRecord {
                 .into(),
             image_id: "sha256:0123".into(),
             stop_signal: Some("SIGQUIT".into()),
+            post_start: Some(Box::new(match number % 2 {
+                0 => crate::domain::record::PostStartResult::Succeeded(BootInstant(8)),
+                _ => crate::domain::record::PostStartResult::Failed("exitCode=1".into()),
+            })),
             health: Some(RunHealth {
                 health: Health::Unhealthy,
                 since: BootInstant(7),

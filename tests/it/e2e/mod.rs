@@ -25,6 +25,7 @@ mod exec;
 mod health;
 mod health_parity;
 mod history;
+mod hooks;
 mod host_paths;
 mod host_resources;
 mod image_pull;

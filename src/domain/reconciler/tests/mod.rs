@@ -48,6 +48,7 @@ mod failed_restarts;
 mod field_reports;
 mod gpus;
 mod health;
+mod hooks;
 mod host_paths;
 mod host_ports;
 mod idle;

@@ -147,12 +147,15 @@ impl Workload {
         run.health.as_ref().filter(|_| has_check || !self.is_on_desired_revision())
     }
 
-    /// Returns the time since which a started container has been ready: running, and healthy if the
-    /// manifest defines a health check. Returns `None` if the container is not ready.
+    /// Returns the time since which a started container has been ready: past its `postStart` hooks,
+    /// and healthy if the manifest defines a health check. Returns `None` if it is not ready.
     pub(super) fn ready_since(&self, run: &Run) -> Option<BootInstant> {
+        let started = self.started_since(run)?;
         match self.relevant_health(run) {
-            None => Some(run.since.instant),
-            Some(checked) => (checked.health == Health::Healthy).then_some(checked.since),
+            None => Some(started),
+            Some(checked) => {
+                (checked.health == Health::Healthy).then_some(checked.since.max(started))
+            }
         }
     }
 
@@ -179,9 +182,10 @@ impl Workload {
     /// Records the health check failure just before an unhealthy container is stopped. The failure
     /// may not be recorded yet if it began while the workload had another desired state.
     pub(super) fn record_unhealthy_stop(&mut self, context: Context) {
-        if let Some(message) =
-            self.health_failure().filter(|new| *new != self.record.errors.current)
-        {
+        let is_new = |error: &Message| {
+            *error != self.record.errors.current || self.post_start_error().is_some()
+        };
+        if let Some(message) = self.health_failure().filter(is_new) {
             self.record_error(message, context);
         }
     }
@@ -206,8 +210,10 @@ impl Workload {
         let gave_up = self.record.runs.crash_looping
             && spec.restart.crash_loop_policy == CrashLoopPolicy::GiveUp;
         // While an update is being verified, an unhealthy container is rolled back regardless of
-        // its restart settings.
-        self.can_roll_back() || self.is_unhealthy() && spec.restarts_unhealthy() && !gave_up
+        // its restart settings. A container whose `postStart` hook failed never keeps running.
+        self.can_roll_back()
+            || self.post_start_error().is_some()
+            || self.is_unhealthy() && spec.restarts_unhealthy() && !gave_up
     }
 
     /// Returns true if the current container is being stopped because it is unhealthy, and not

@@ -38,6 +38,7 @@ impl Workload {
         let exit = Exit {
             oom_killed: details.oom_killed || had_oom_event && details.exit_code == SIGKILL_CODE,
             unhealthy,
+            post_start_failed: unhealthy && self.post_start_error().is_some(),
             interrupted: !unhealthy && (was_requested || interrupted),
             ..exit_from_details(details)
         };

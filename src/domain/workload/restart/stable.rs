@@ -113,8 +113,9 @@ impl Workload {
     /// as stable. `run` describes that execution of the container.
     pub(in crate::domain::workload) fn was_stable(&self, run: &Run, context: Context) -> bool {
         let (now, stable) = (context.now, self.stable_period(context));
+        let Some(started) = self.started_since(run) else { return false };
         match self.relevant_health(run) {
-            None => self.run_duration(run, now) >= stable,
+            None => self.run_end(run, now).since(started) >= stable,
             Some(health) => health.is_stable(self.run_end(run, now), stable),
         }
     }

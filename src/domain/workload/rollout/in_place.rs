@@ -82,6 +82,7 @@ impl Workload {
         let now = context.now.instant;
         let end = now + self.verify_period(context) + self.soak().unwrap_or_default();
         if *self.rollout.in_place_verified_at.get_or_insert(end) <= now
+            && !self.awaits_post_start()
             && self.health().is_none_or(|result| result.health != Health::Starting)
         {
             self.record.edit().runs.in_place_unverified = false;

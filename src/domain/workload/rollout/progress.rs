@@ -78,9 +78,13 @@ impl Workload {
         }
     }
 
-    /// Returns the error if the running container has failed the manifest's health check, or has
-    /// missed its progress deadline. The default deadline never shortens a `startPeriod`.
+    /// Returns the error if the running container has failed a `postStart` hook or the manifest's
+    /// health check, or has missed its progress deadline. The default deadline never shortens a
+    /// `startPeriod`.
     pub fn health_failure(&self) -> Option<Message> {
+        if let Some(error) = self.post_start_error().filter(|_| self.awaits_post_start()) {
+            return Some(error.clone());
+        }
         let spec = self.current_spec();
         let result = self.record.manifest.spec.check().and(self.health())?;
         let error = result.error_message();

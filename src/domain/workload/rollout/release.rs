@@ -149,6 +149,7 @@ impl Workload {
             && !self.needs_inspect(Slot::Current)
             && !self.is_being_stopped()
             && !self.awaits_probe_result(context)
+            && !self.awaits_post_start()
             && self.health_failure().is_none()
             && !is_verifying_limits;
         self.is_release_switching()

@@ -101,6 +101,22 @@ fn nothing_delays_the_stop() {
 }
 
 #[test]
+fn pre_stop_hooks_share_the_stop_grace_period() {
+    let (mut world, mut cluster) = connected(World::new());
+    let mut db = (*plain("db")).clone();
+    hooks::add_hook(&mut db.spec, crate::domain::spec::HookPhase::PreStop, "slow");
+    let grace = db.spec.stop.grace.0;
+    cluster.assign(&Arc::new(db)).connect(&mut world);
+    world.engine.ignores_sigterm.push("db");
+    world.advance(LIMIT_MS);
+    assert_eq!(world.hook_runs.len(), 1);
+    world.advance(grace / 2);
+    assert_eq!((world.call_count("SIGTERM"), world.running_count()), (1, 1));
+    world.advance(grace / 2);
+    assert_eq!(world.running_count(), 0);
+}
+
+#[test]
 fn shutdown_cannot_lengthen_the_stop_grace_period() {
     let (mut world, _) = connected(World::new());
     let grace = plain("db").spec.stop.grace;

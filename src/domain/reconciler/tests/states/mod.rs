@@ -63,6 +63,9 @@ const RUNNING: &[Row] = &[
         start_failed(p, EngineErrorKind::InvalidSpec, 4)
     }),
     (ALL, "rejected as invalid five times", |p| start_failed(p, EngineErrorKind::InvalidSpec, 5)),
+    (ALL, "running `postStart` hooks", post_start_running),
+    (ALL, "a `postStart` hook failed", post_start_failed),
+    (ALL, "running `preStop` hooks", pre_stop_running),
     (ALL, "running", running),
     (ALL, "running, but a mount source was replaced", mount_replaced),
     (ALL, "preparing an update", |p| updating(p, "create")),

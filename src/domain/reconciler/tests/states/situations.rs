@@ -4,7 +4,9 @@
 use super::*;
 use crate::domain::engine::recovery::RecoveryRateLimit;
 use crate::domain::ids::EngineId;
+use crate::domain::protocol::HookOutcome;
 use crate::domain::runtime::{Health, MountCheck, StaleMount};
+use crate::domain::spec::HookPhase;
 use crate::domain::spec::{
     Check, Condition, Dependency, HealthCheck, OnUnhealthy, OnUpdateFailure, RestartSpec, Test,
 };
@@ -367,6 +369,28 @@ pub(super) fn update_failed(policy: RestartPolicy, kind: EngineErrorKind) -> Wor
     let mut world = running(policy);
     world.fail_next(FaultPoint::Create, &[kind]);
     world.apply(&[&updated_manifest(policy)]);
+    world
+}
+
+fn with_hook(policy: RestartPolicy, phase: HookPhase) -> World {
+    let mut world = World::new();
+    world.apply(&[&base_manifest(policy, |spec| hooks::add_hook(spec, phase, "hook"))]);
+    world
+}
+
+pub(super) fn post_start_running(policy: RestartPolicy) -> World {
+    with_hook(policy, HookPhase::PostStart)
+}
+
+pub(super) fn post_start_failed(policy: RestartPolicy) -> World {
+    let mut world = post_start_running(policy);
+    world.end_hooks(HookOutcome::Failed("CAUSE".into()));
+    world
+}
+
+pub(super) fn pre_stop_running(policy: RestartPolicy) -> World {
+    let mut world = with_hook(policy, HookPhase::PreStop);
+    world.request_action("w", WorkloadAction::Restart);
     world
 }
 

@@ -11,8 +11,8 @@ use crate::domain::ids::{
     BootId, CommitId, EngineKind, ListId, OperationId, PullId, RequestId, StoreId, TaskId, Uid,
 };
 use crate::domain::protocol::{
-    Commit, CommitError, Effect, Event, ManifestDirPath, Operation, OperationKind, OperationResult,
-    PollRequest, PolledImage, Response,
+    Commit, CommitError, Effect, Event, HookRun, ManifestDirPath, Operation, OperationKind,
+    OperationResult, PollRequest, PolledImage, Response,
 };
 use crate::domain::record::{Entry, ManagedImages, Seq};
 use crate::domain::resources::Capacity;
@@ -74,6 +74,8 @@ pub struct World {
     /// workloads.
     pub finished_drains: usize,
     pub probe_targets: BTreeMap<Uid, Option<ProbeTarget>>,
+    /// The runs of hooks that have neither ended nor been canceled.
+    pub hook_runs: Vec<HookRun>,
     /// Descriptions of each time the agent started a container while another container of the same
     /// workload was live.
     pub live_duplicates: Vec<String>,
@@ -238,6 +240,7 @@ impl World {
             transitions: Vec::new(),
             finished_drains: 0,
             probe_targets: BTreeMap::new(),
+            hook_runs: Vec::new(),
             live_duplicates: Vec::new(),
             engine_recovery: None,
             recovery_runs: Vec::new(),
@@ -287,6 +290,7 @@ impl World {
         self.in_flight.withheld_responses.clear();
         self.engine.disconnect_client();
         self.catalog.abort();
+        self.hook_runs.clear();
         self.in_flight.hung_commit = None;
         self.responses.clear();
         self.workload_statuses.clear();
@@ -466,6 +470,8 @@ impl World {
             Effect::Log(_, text) => self.logs.push(text),
             Effect::Drained(_) => self.finished_drains += 1,
             Effect::Probe(uid, target) => drop(self.probe_targets.insert(uid, target)),
+            Effect::RunHooks(run) => self.hook_runs.push(*run),
+            Effect::CancelHooks(id) => self.hook_runs.retain(|run| run.id != id),
             Effect::RemoveUnusedImage(candidates) => {
                 self.engine.calls.push(format!("remove-image {}", candidates.join(" ")))
             }
