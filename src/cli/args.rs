@@ -15,6 +15,7 @@ use super::commands::{
 use super::context::Context;
 use super::error::Result;
 use super::global::GlobalArgs;
+use super::help;
 use super::output::Format;
 use crate::domain::spec::ItemKind;
 use crate::util::feature::Feature;
@@ -27,10 +28,12 @@ digits. With --application, a command acts on the named workloads of that applic
 of them in dependency order.
 
 Examples:
+  bargee up -d
   bargee deploy -f web.yaml --wait
   bargee ps
   bargee logs -f web
   bargee ps --cluster
+  bargee help up
 
 Exit codes:
   0   Success
@@ -226,7 +229,7 @@ pub(crate) fn parse(
     terminal_width: Option<u16>,
 ) -> Result<(GlobalArgs, Command), clap::Error> {
     let width = terminal_width.map_or(MAX_HELP_WIDTH, |width| width.min(MAX_HELP_WIDTH));
-    let mut definition = Cli::command().term_width(width.into());
+    let mut definition = help::with_groups(Cli::command(), width.into());
     let word = |index: usize| args.get(index).and_then(|word| word.to_str()).unwrap_or_default();
     let equivalent = equivalent_command(word(0), word(1));
     let args = std::iter::once("bargee".into()).chain(args);
@@ -314,5 +317,17 @@ mod tests {
     #[test]
     fn clap_definition_is_consistent() {
         Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_command_is_in_one_group_of_the_help() {
+        let cli = Cli::command();
+        let visible = cli.get_subcommands().filter(|command| !command.is_hide_set());
+        let mut commands: Vec<_> = visible.map(clap::Command::get_name).collect();
+        let groups = help::GROUPS.iter();
+        let mut grouped: Vec<_> = groups.flat_map(|(_, names)| names.split(' ')).collect();
+        commands.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, commands);
     }
 }

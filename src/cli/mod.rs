@@ -7,7 +7,7 @@
 //! Each module imports only from those to its left:
 //! `text` < `style` < `error` < `io` < `output`, `client`, `manifest_files`, `contexts` < `global`
 //! < `context` < `scope`, `application` < `volumes` < `project`, `input`, `wait` < `build`
-//! < `commands` < `args`.
+//! < `commands` < `help` < `args`.
 
 mod application;
 mod args;
@@ -19,6 +19,7 @@ mod context;
 mod contexts;
 mod error;
 mod global;
+mod help;
 mod input;
 mod io;
 mod manifest_files;

@@ -10,8 +10,8 @@ use insta::assert_snapshot;
 use crate::cli::terminal::{ClosedPipe, Terminal};
 use crate::support::close_listener;
 
-/// Appends the help of `command` and of all subcommands that it lists.
-fn collect_help(command: &str, all: &mut Vec<String>) {
+/// Appends the help of `command` and of all subcommands in its `definition`.
+fn collect_help(command: &str, definition: &clap::Command, all: &mut Vec<String>) {
     let help = Terminal::without_agent().transcript(&[format!("{command} --help").trim()]);
     // Keep the global options only in the top-level help, because they are the same for every
     // subcommand.
@@ -22,19 +22,15 @@ fn collect_help(command: &str, all: &mut Vec<String>) {
         }
         _ => help.clone(),
     });
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    for line in listed.take_while(|line| !line.is_empty()) {
-        let name = line[2..].split([' ', ',']).next().unwrap();
-        if !matches!(name, "" | "help") {
-            collect_help(&format!("{command} {name}"), all);
-        }
+    for subcommand in definition.get_subcommands().filter(|it| !it.is_hide_set()) {
+        collect_help(&format!("{command} {}", subcommand.get_name()), subcommand, all);
     }
 }
 
 #[test]
 fn help_of_every_command() {
     let mut all = Vec::new();
-    collect_help("", &mut all);
+    collect_help("", &bargee::cli::definition(), &mut all);
     assert_snapshot!(all.join("\n"));
 }
 
