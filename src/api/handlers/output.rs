@@ -8,7 +8,7 @@ use crate::api::error::ApiResult;
 use crate::api::select::find_visible;
 use crate::api::wire::OutputEvent;
 use crate::domain::ids::{ContainerId, Uid};
-use crate::domain::status::WorkloadStatus;
+use crate::domain::status::{StatusReason, WorkloadStatus};
 use crate::limits::{LOG_CHUNK_BYTES, MAX_LOG_READ_ATTEMPTS, MAX_POLLS_AFTER_LOG_END};
 use crate::os::http::stdcopy::{self, Frames};
 
@@ -143,6 +143,8 @@ pub(super) fn waiting_reason(workload: &WorkloadStatus, backend: &dyn StatusRead
         problem
     } else if workload.waits.awaits_resume {
         "reconciliation is paused; run `bargee resume` to continue".to_owned()
+    } else if matches!(workload.reason, StatusReason::Creating | StatusReason::Starting) {
+        "waiting for the container engine to start the container".to_owned()
     } else if workload.container.pid == 0 {
         workload.reason.to_string()
     } else {

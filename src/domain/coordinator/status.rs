@@ -96,7 +96,8 @@ impl fmt::Display for InstanceReason {
             Self::RemovalWaiting(keys) => write!(f, "will be removed after {}", names(keys)),
             Self::StopWaiting(keys) => write!(f, "will be stopped after {}", names(keys)),
             Self::UpdateWaiting(keys) => write!(f, "the update is waiting for {}", names(keys)),
-            Self::Removing => f.write_str("being removed"),
+            // The status `Terminating` needs no explanation.
+            Self::Removing => Ok(()),
             Self::Rejected(AssignmentRejection { generation, message }) => {
                 write!(f, "the node rejected generation {generation}: {message}")
             }

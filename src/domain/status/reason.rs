@@ -285,18 +285,22 @@ impl StatusReason {
 
     fn describe(&self, when: &str) -> Message {
         match self {
-            Self::Completed | Self::Stopped => Message::default(),
-            Self::Accepted => "not started yet".into(),
+            // A message would only repeat the workload's status.
+            Self::Accepted
+            | Self::AboutToStart { interrupted: false }
+            | Self::Creating
+            | Self::Starting
+            | Self::Completed
+            | Self::StopRequested
+            | Self::Stopped
+            | Self::Removing => Message::default(),
             Self::NotInspected => "not inspected yet".into(),
             Self::Blocked(blocker) => blocker.to_string().into(),
             Self::EngineLost { volumes } => engine_lost(volumes, when),
             Self::Pulling(pull) => pull.to_string().into(),
-            Self::AboutToStart { interrupted: false } => "about to start".into(),
             Self::AboutToStart { interrupted: true } => {
                 format!("interrupted; about to start again{when}").into()
             }
-            Self::Creating => "being created".into(),
-            Self::Starting => "being started".into(),
             Self::PostStartHooks => "waiting for the postStart hooks".into(),
             Self::PostStartFailed(error) => error.clone().and("stopping the container"),
             Self::PreStopHooks if when.is_empty() => "the stop signal follows the hooks".into(),
@@ -348,9 +352,7 @@ impl StatusReason {
             Self::WaitingForDependents { removal, dependents } => {
                 after_dependents(if *removal { "removed" } else { "stopped" }, dependents).into()
             }
-            Self::StopRequested => "being stopped".into(),
             Self::Stopping { cause, killed } => stopping(cause, *killed).then(when),
-            Self::Removing => "being removed".into(),
             Self::RemovalFailed(error) => {
                 format!("failed to remove the container: {error}; retrying{when}").into()
             }

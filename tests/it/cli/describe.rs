@@ -40,7 +40,7 @@ fn describe_explains_each_workload_without_secrets() {
     let server = agent();
     server.fake.set(|state| {
         state.transitions = vec![
-            transition(None, State::PendingStarting, "being created"),
+            transition(None, State::PendingStarting, ""),
             transition(Some(State::PendingStarting), State::RunningOk, ""),
         ];
     });

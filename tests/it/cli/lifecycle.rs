@@ -86,7 +86,7 @@ fn slow_task_can_still_succeed() {
             server.fake.set(|state| state.tasks.insert(1, [TaskState::Done].into()));
         }
     });
-    let note = "shop/web: stop in progress: Terminating: being stopped\n";
+    let note = "shop/web: stop in progress: Terminating\n";
     assert_eq!(terminal.run("stop web"), CommandOutput::new(0, "shop/web stopped\n", note));
 }
 
