@@ -186,6 +186,8 @@ struct Row {
     health: String,
     info: String,
     container: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    code: Option<i32>,
     /// The bytes that a pull downloaded and saved.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     traffic: Option<(u64, u64)>,
@@ -207,6 +209,7 @@ impl Row {
             health: transition.health.map(Health::as_str).unwrap_or_default().to_owned(),
             info: transition.message.full().to_owned(),
             container: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
+            code: transition.exit_code,
             traffic: Some((downloaded_bytes, saved_bytes)).filter(|bytes| *bytes != (0, 0)),
         }
     }
@@ -226,6 +229,7 @@ impl Row {
             to: state(&self.to)?,
             health: Health::parse(&self.health),
             message: Message::from_stored(self.info),
+            exit_code: self.code,
             container: Some(self.container).filter(|id| !id.is_empty()).map(ContainerId::new),
             traffic: PullTraffic { downloaded_bytes, saved_bytes },
         })
@@ -249,8 +253,9 @@ mod tests {
         assert_eq!(serde_json::to_value(Row::from_transition(&transition)).unwrap(), stored);
 
         let traffic = PullTraffic { downloaded_bytes: 1, saved_bytes: 2 };
-        let row = serde_json::to_value(Row::from_transition(&Transition { traffic, ..transition }));
+        let written = Transition { traffic, exit_code: Some(3), ..transition };
+        let row = serde_json::to_value(Row::from_transition(&written));
         let read = Row::deserialize(row.unwrap()).unwrap().into_transition().unwrap();
-        assert_eq!(read.traffic, traffic);
+        assert_eq!(read, written);
     }
 }

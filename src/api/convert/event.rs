@@ -20,6 +20,7 @@ pub fn transition(seq: u64, transition: &Transition, role: Role) -> wire::Transi
         to: transition.to.text(),
         health: transition.health.map(Into::into),
         message: visible_text(&transition.message, role),
+        exit_code: transition.exit_code,
         container_id: transition.container.as_ref().map(ToString::to_string).unwrap_or_default(),
         downloaded_bytes: transition.traffic.downloaded_bytes,
         saved_bytes: transition.traffic.saved_bytes,

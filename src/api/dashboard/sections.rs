@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use super::frame::Viewer;
 use super::widgets::{Action, age, badge, card, document, message, note, table, workload_link};
-use crate::api::wire::{Dependency, HistoryEntry, Severity, Transition, Workload, plain_state};
+use crate::api::wire::{Dependency, HistoryEntry, Severity, Transition, Workload};
 use crate::limits::DASHBOARD_LISTED;
 use crate::util::text::join_limited;
 use crate::yaml;
@@ -84,7 +84,7 @@ pub fn events(events: &[Transition], subject: fn(&Transition) -> &str, viewer: V
                 li data-key=(event.seq) {
                     (age(event.at, viewer.now_ms, " ago"))
                     div {
-                        strong { (message(&plain_state(&event.to, event.health))) }
+                        strong { (message(&event.status_text())) }
                         " " span.muted { (subject(event)) " " (message(&event.message)) }
                     }
                 }

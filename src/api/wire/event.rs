@@ -41,6 +41,9 @@ pub struct Transition {
     /// The workload's status message at the time of the state transition.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub message: String,
+    /// The exit code, if the container has exited without being asked to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub exit_code: Option<i32>,
     /// ID of the container that the workload's state transition concerns, if any.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub container_id: String,

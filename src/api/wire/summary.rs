@@ -1,7 +1,8 @@
 //! Summarizes a workload's status for people, as in the STATUS column of `bargee ps`. The summary
 //! is derived from typed fields only, so every client can show the same words.
 
-use super::enums::{Health, Reason, State};
+use super::enums::{Health, Reason, State, TransitionReason};
+use super::event::Transition;
 use super::workload::{Cron, PullProgress, Workload};
 use crate::domain::status::{self, RuntimeState};
 use crate::util::human;
@@ -253,6 +254,20 @@ impl PullProgress {
             Self { remaining_ms: ms, .. } => {
                 format!("{amount}, {rate}/s, {} left", human::duration(ms))
             }
+        }
+    }
+}
+
+impl Transition {
+    /// Says what the workload became, such as `Running (healthy)`. An exit is shown as `Exited (1)`,
+    /// although a workload that awaits its restart has the state `Pending(Starting)`.
+    pub fn status_text(&self) -> String {
+        let is_exit = self.reason == TransitionReason::Exit;
+        match (status::State::parse(&self.to), self.exit_code) {
+            (Some(status::State::SucceededOk), _) => plain_state(&self.to, None),
+            (_, Some(code)) => format!("Exited ({code})"),
+            (Some(status::State::PendingStarting), None) if is_exit => "Exited".to_owned(),
+            _ => plain_state(&self.to, self.health),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader};
 use serde_json::Value;
 
 use crate::api::wire::{
-    Dependency, Health, HistoryEntry, List, PullProgress, Transition, Workload, plain_state,
+    Dependency, Health, HistoryEntry, List, PullProgress, Transition, Workload,
 };
 use crate::cli::client::{Request, stream_error, workload_path};
 use crate::cli::context::Context;
@@ -241,7 +241,8 @@ fn recent_events(cx: &Context, workload: &Workload, events: &[Transition]) -> Ve
     let describe = |event: &&Transition| {
         // The message of an unhealthy workload already starts with "unhealthy".
         let health = event.health.filter(|it| *it != Health::Unhealthy || event.message.is_empty());
-        let summary = format!("{:>3} ago  {}", cx.age(event.at), plain_state(&event.to, health));
+        let status = Transition { health, ..(*event).clone() }.status_text();
+        let summary = format!("{:>3} ago  {status}", cx.age(event.at));
         join_nonempty(&[&summary, &event.message], ": ")
     };
     recent.map(describe).collect()

@@ -136,7 +136,7 @@ impl Args {
 }
 
 fn describe(event: &Transition) -> String {
-    let Transition { seq, key, node, reason, to, .. } = event;
+    let Transition { seq, key, node, reason, .. } = event;
     let time = rfc3339::utc(event.at);
     // The event of a node that went up or down has no workload.
     if key.is_empty() || *reason == TransitionReason::Rollout {
@@ -145,7 +145,7 @@ fn describe(event: &Transition) -> String {
     }
     let subject = on_node(key, node);
     let from = plain_state(if event.from.is_empty() { "new" } else { &event.from }, None);
-    let to = plain_state(to, event.health);
+    let to = event.status_text();
     let summary = format!("{seq}  {time}  {subject}  {from} -> {to}  [{reason}]");
     join_nonempty(&[&summary, &event.message], "  ")
 }

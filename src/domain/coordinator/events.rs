@@ -8,6 +8,7 @@ use super::status;
 use super::view::{ClusterView, NodeState, NodeView};
 use crate::domain::cluster::keys::{Key, ObjectKey};
 use crate::domain::ids::{InstanceId, NodeName, WorkloadKey};
+use crate::domain::status::State;
 use crate::limits;
 use crate::util::text::truncate;
 
@@ -48,6 +49,8 @@ pub enum ClusterEventKind {
         from: Option<String>,
         /// The new state, such as `Running(Ok)`, or `Removed` if the instance is gone.
         to: String,
+        /// The exit code, if the instance's container has crashed.
+        exit_code: Option<i32>,
     },
     /// A workload's rollout has begun or changed its phase. A first generation has such an event
     /// only if it does not reach all of its nodes.
@@ -139,7 +142,8 @@ impl EventLog {
     }
 
     fn observe_instance(&mut self, view: &ClusterView, key: (NodeName, InstanceId), now_ms: u64) {
-        let current = status::instance(view, &key.0, &key.1).map(|summary| {
+        let summary = status::instance(view, &key.0, &key.1);
+        let current = summary.as_ref().map(|summary| {
             (summary.workload.clone(), truncate(&summary.state(), STATE_BYTES).to_owned())
         });
         let previous = match &current {
@@ -154,8 +158,18 @@ impl EventLog {
             _ => return,
         };
         let generation = view.workloads().get(&workload).map_or(0, |one| one.stored.generation);
+        let may_have_crashed = from.as_deref().and_then(State::parse) == Some(State::RunningOk)
+            && matches!(State::parse(&to), Some(State::PendingStarting | State::FailedExecFailed));
+        let exit_code =
+            summary.and_then(|it| it.status).filter(|_| may_have_crashed).and_then(|it| {
+                let details = it.details.decode();
+                details
+                    .exit_code
+                    .filter(|_| details.last_exit.is_some_and(|exit| !exit.interrupted))
+            });
         let (node, instance) = key;
-        let kind = ClusterEventKind::Instance { workload, instance, generation, from, to };
+        let kind =
+            ClusterEventKind::Instance { workload, instance, generation, from, to, exit_code };
         self.push(Some(node), kind, now_ms);
     }
 

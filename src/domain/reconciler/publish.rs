@@ -8,6 +8,7 @@ use crate::domain::ids::Uid;
 use crate::domain::message::Message;
 use crate::domain::protocol::Effect;
 use crate::domain::reconcile::status_builder;
+use crate::domain::record::Exit;
 use crate::domain::status::{
     ClusterNodeStatus, NodeStatus, PullTraffic, State, StatusReason, Transition, TransitionReason,
     WorkloadStatus,
@@ -28,7 +29,8 @@ impl Reconciler {
         }
         status.instance = self.dependencies.instance_status(&self.cx, workload, &status);
         let before = workload.status();
-        if before.is_some_and(|before| **before == status) {
+        let exit = workload.unpublished_exit().cloned();
+        if exit.is_none() && before.is_some_and(|before| **before == status) {
             return;
         }
         let from = before.map(|before| before.state);
@@ -46,8 +48,10 @@ impl Reconciler {
         // Publish the status before the transition, so that a client that reacts to the transition
         // never reads the old status.
         self.cx.out.emit(Effect::Publish(uid.clone(), Some(status.clone())));
-        if has_changed || has_pull_failed {
-            self.publish_transition(&status, from, status.state, reason);
+        // A container that exits at once is never seen running, so the state may be unchanged.
+        if has_changed || has_pull_failed || exit.is_some() {
+            let reason = if exit.is_some() { TransitionReason::Exit } else { reason };
+            self.publish_transition(&status, from, status.state, reason, exit.as_ref());
         }
     }
 
@@ -55,7 +59,7 @@ impl Reconciler {
         self.cx.out.emit(Effect::Publish(workload.uid().clone(), None));
         if let Some(status) = workload.status() {
             let (from, reason) = (Some(status.state), TransitionReason::Request);
-            self.publish_transition(status, from, State::Removed, reason);
+            self.publish_transition(status, from, State::Removed, reason, None);
         }
     }
 
@@ -65,9 +69,13 @@ impl Reconciler {
         from: Option<State>,
         to: State,
         reason: TransitionReason,
+        exit: Option<&Exit>,
     ) {
-        let message =
-            if to == State::Removed { Message::default() } else { status.reason.message(None) };
+        let message = match exit {
+            Some(exit) => status.reason.message_after(exit),
+            None if to == State::Removed => Message::default(),
+            None => status.reason.message(None),
+        };
         self.cx.out.emit(Effect::Transition(Transition {
             at_ms: self.cx.env.now.wall_ms,
             at: self.cx.now(),
@@ -80,6 +88,7 @@ impl Reconciler {
             to,
             health: status.health.filter(|_| to != State::Removed),
             message: message.truncated(TRANSITION_INFO_BYTES),
+            exit_code: exit.and_then(Exit::code),
             container: status.container.id.clone(),
             traffic: PullTraffic::default(),
         }));

@@ -141,6 +141,7 @@ impl Cx {
             to: status.state,
             health: status.health,
             message: Message::from(text).truncated(TRANSITION_INFO_BYTES),
+            exit_code: None,
             container: status.container.id.clone(),
             traffic: traffic.unwrap_or_default(),
         }));

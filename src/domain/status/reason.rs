@@ -283,6 +283,20 @@ impl StatusReason {
         })
     }
 
+    /// Returns the message of the event that reports `exit`, after which the workload has this
+    /// reason. The event has the exit code, so the message says only what happens next, unless there
+    /// is more to say about the exit.
+    pub fn message_after(&self, exit: &Exit) -> Message {
+        let is_plain = exit.code().is_some() && !exit.oom_killed && exit.error().is_empty();
+        let cause = if is_plain { String::new() } else { exit.description() };
+        Message::from(cause).and(match self {
+            Self::Restarting { restart, .. } => format!("restart {restart} follows").into(),
+            Self::CrashLoop { restart, .. } => crash_loop(*restart, " follows").into(),
+            Self::Failed(_) => "not restarting".into(),
+            other => other.message(None),
+        })
+    }
+
     fn describe(&self, when: &str) -> Message {
         match self {
             // A message would only repeat the workload's status.
@@ -344,7 +358,9 @@ impl StatusReason {
             Self::Restarting { exit, restart } => {
                 format!("{}; restart {restart}{when}", exit.description()).into()
             }
-            Self::CrashLoop { exit, restart } => crash_loop(exit, *restart, when).into(),
+            Self::CrashLoop { exit, restart } => {
+                format!("{}, and {}", exit.description(), crash_loop(*restart, when)).into()
+            }
             Self::Scheduled { last_run, next_run } => {
                 scheduled(last_run.as_ref(), next_run.as_ref())
             }
@@ -486,14 +502,14 @@ fn stopping(cause: &StopCause, killed: bool) -> Message {
     })
 }
 
-fn crash_loop(exit: &Exit, restart: Option<u64>, when: &str) -> String {
+fn crash_loop(restart: Option<u64>, when: &str) -> String {
     let next = match restart {
         Some(restart) => &format!("restart {restart}{when}"),
         None => {
             "not restarting until the manifest changes or a start, restart or rebuild is requested"
         }
     };
-    format!("{}, and {}; {next}", exit.description(), crash_loop_description())
+    format!("{}; {next}", crash_loop_description())
 }
 
 fn still_crash_looping() -> String {

@@ -64,7 +64,8 @@ impl TransitionReason {
     }
 }
 
-/// A change of a workload's state or health, or the end of a pull, as returned by `GET /v1/events`.
+/// A change of a workload's state or health, an exit, or the end of a pull, as returned by
+/// `GET /v1/events`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transition {
     /// When the transition happened, in Unix milliseconds.
@@ -90,6 +91,8 @@ pub struct Transition {
     pub health: Option<Health>,
     /// The workload's status message after the transition.
     pub message: Message,
+    /// The exit code, if the event reports that the container exited without being asked to.
+    pub exit_code: Option<i32>,
     /// The container that the transition concerns, if any.
     pub container: Option<ContainerId>,
     /// The traffic of the pull whose end this event reports. Zero in other events.

@@ -257,6 +257,7 @@ impl Workload {
     /// Records that `status` was published.
     pub fn on_published(&mut self, status: Arc<WorkloadStatus>) {
         self.status = Some(status);
+        self.restart.unpublished_exit = None;
     }
 
     /// Updates the workload's in-memory state after a change to its desired state was committed,

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bargee::cli::{Exit, Outcome};
 use bargee::domain::ids::BootId;
 use bargee::domain::runtime::Health;
-use bargee::domain::status::{State, Transition};
+use bargee::domain::status::{State, Transition, TransitionReason};
 use bargee::domain::time::BootInstant;
 use insta::assert_snapshot;
 
@@ -30,6 +30,17 @@ fn prints_one_event_per_line() {
         "events --since 2 -o yaml",
         "events --since 4",
     ]));
+}
+
+#[test]
+fn crash_is_shown_as_an_exit() {
+    let server = serve(FakeBackend::new());
+    let crash = transition(Some(State::RunningOk), State::PendingStarting, "restart 1 follows");
+    let crash = Transition { reason: TransitionReason::Exit, ..(*crash).clone() };
+    let events = [Some(3), None].map(|exit_code| Transition { exit_code, ..crash.clone() });
+    server.fake.set(|state| state.transitions = events.map(Arc::new).into());
+    let out = Terminal::of(&server).run("events").out;
+    assert!(out.contains("Running -> Exited (3)  [") && out.contains("-> Exited  ["), "{out}");
 }
 
 #[test]

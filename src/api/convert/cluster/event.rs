@@ -31,14 +31,17 @@ pub fn transition(event: ClusterEvent) -> Transition {
             message,
             ..base
         },
-        ClusterEventKind::Instance { workload, instance, generation, from, to } => Transition {
-            reason: TransitionReason::Report,
-            uid: untrusted::text(instance.as_str()),
-            key: workload.to_string(),
-            generation,
-            from: untrusted::text(&from.unwrap_or_default()),
-            to: untrusted::text(&to),
-            ..base
-        },
+        ClusterEventKind::Instance { workload, instance, generation, from, to, exit_code } => {
+            Transition {
+                reason: TransitionReason::Report,
+                uid: untrusted::text(instance.as_str()),
+                key: workload.to_string(),
+                generation,
+                from: untrusted::text(&from.unwrap_or_default()),
+                to: untrusted::text(&to),
+                exit_code,
+                ..base
+            }
+        }
     }
 }

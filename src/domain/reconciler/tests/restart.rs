@@ -36,6 +36,24 @@ fn b25_restart_delay_doubles_from_10s_up_to_300s() {
 }
 
 #[test]
+fn only_unrequested_exits_are_reported_with_their_code() {
+    let mut world = World::new();
+    world.apply(&[&workload("web", |_| {})]);
+    world.exit("web", 3);
+    world.advance(60_000);
+    // The update stops the old container. The new one crashes, and is rolled back.
+    world.apply(&[&workload("web", |spec| spec.image = "image:2".into())]);
+    world.exit("web", 4);
+    world.request_action("web", WorkloadAction::Stop);
+    // This container is never seen running.
+    world.engine.crashing_images.push("image:3".to_owned());
+    world.apply(&[&workload("other", |spec| spec.image = "image:3".into())]);
+    let exits = world.transitions.iter().filter_map(|event| Some((event.exit_code?, event.reason)));
+    let exit = crate::domain::status::TransitionReason::Exit;
+    assert_eq!(exits.collect::<Vec<_>>(), [(3, exit), (4, exit), (1, exit)]);
+}
+
+#[test]
 fn b26_crash_after_30s_restarts_immediately() {
     let mut world = World::new();
     world.apply(&[&workload("web", |_| {})]);

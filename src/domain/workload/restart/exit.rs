@@ -87,6 +87,11 @@ impl Workload {
         exit.filter(|exit| exit.is_of(&details.id, details.started_at_ns))
     }
 
+    /// Returns the exit that the workload's next event must report, if any.
+    pub fn unpublished_exit(&self) -> Option<&Exit> {
+        self.restart.unpublished_exit.as_deref()
+    }
+
     /// Returns true if an inspected container has run and exited, and the agent has not handled
     /// that exit yet.
     pub fn is_unhandled_exit(&self, details: &ContainerDetails) -> bool {
@@ -178,6 +183,9 @@ impl Workload {
     fn record_exit(&mut self, exit: Exit, context: Context) {
         let exit = self.override_if_timed_out(exit);
         (self.restart.replaced_output, self.restart.skips_recreate) = (None, false);
+        if !exit.interrupted && !exit.unhealthy {
+            self.restart.unpublished_exit = Some(Box::new(exit.clone()));
+        }
         if !exit.forces_restart() && self.roll_back_if_failed(&exit, context) {
             return;
         }

@@ -48,6 +48,9 @@ pub struct RestartState {
     /// The start time of the current container's run during which the engine last sent an OOM
     /// event, in Unix nanoseconds.
     pub(super) oom_run_started_at_ns: Option<u64>,
+    /// An exit that the agent did not request, until its event has been published. The record's
+    /// last exit cannot serve, because a rollback replaces it with that of the old container.
+    pub(in crate::domain::workload) unpublished_exit: Option<Box<Exit>>,
     /// True if the workload's containers are from an earlier boot and none has run since, so a
     /// power cut may have damaged their files.
     pub(super) may_be_damaged: bool,

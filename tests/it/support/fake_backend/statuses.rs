@@ -143,6 +143,7 @@ pub fn transition(from: Option<State>, to: State, message: impl Into<Message>) -
         to,
         health: None,
         message: message.into(),
+        exit_code: None,
         container: None,
         traffic: Default::default(),
     })

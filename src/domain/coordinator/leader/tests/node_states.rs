@@ -5,6 +5,7 @@ use crate::domain::cluster::membership::Member;
 use crate::domain::coordinator::events::{ClusterEventKind, EventLog};
 use crate::domain::coordinator::scheduler::{Mismatch, NotScheduled};
 use crate::domain::coordinator::view::NodeState;
+use crate::domain::report::{Details, LastExit};
 use crate::limits;
 
 fn last_seen(cluster: &mut Cluster) -> Option<u64> {
@@ -81,6 +82,31 @@ fn last_heartbeat_is_stored_only_while_the_node_is_down() {
     assert_eq!(last_seen(&mut cluster), Some(0), "this leader did not see the expiry");
     cluster.write([Entry::absent(&Key::NodeReport(node("a")))]);
     assert_eq!(last_seen(&mut cluster), None);
+}
+
+#[test]
+fn event_of_a_crash_has_the_exit_code() {
+    let (mut cluster, mut log) = (Cluster::new(&["a"]), EventLog::default());
+    cluster.deploy("web", on("a"), "");
+    cluster.settle();
+    let report_key = Key::InstanceReport(node("a"), cluster.id("a", "web"));
+    for (interrupted, expected) in [(false, Some(3)), (true, None)] {
+        for state in ["Running(Ok)", "Pending(Starting)"] {
+            let last_exit = Some(LastExit { interrupted, ..Default::default() });
+            let details = Details { exit_code: Some(3), last_exit, ..Default::default() }.into();
+            let status =
+                Some(InstanceStatus { state: state.into(), details, ..Default::default() });
+            let report =
+                InstanceReport { workload: key("web"), status, rejection: None, removed: false };
+            cluster.put(&report_key, &report);
+            log.observe(&cluster.view, &[report_key.clone()].into(), 0);
+        }
+        let events = log.since(0);
+        let last = &events.last().unwrap().kind;
+        let is_expected =
+            matches!(last, ClusterEventKind::Instance { exit_code, .. } if *exit_code == expected);
+        assert!(is_expected, "{last:?}");
+    }
 }
 
 #[test]
