@@ -95,7 +95,7 @@ pub(super) fn of_workloads(
         };
         // A job that has completed has no status message, even if its update has failed.
         let update_error = item.failed_update.as_ref().map_or("", |update| &update.message);
-        let message = match item.state_info.as_str() {
+        let message = match item.beyond_status(&item.state_info) {
             "" if !update_error.is_empty() => format!("{}: {update_error}", summary.text),
             "" => summary.text,
             details => format!("{}: {details}", summary.text),

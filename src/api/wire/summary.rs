@@ -4,6 +4,7 @@
 use super::enums::{Health, Reason, State, TransitionReason};
 use super::event::Transition;
 use super::workload::{Cron, PullProgress, Workload};
+use crate::domain::record::{Exit, ExitReason};
 use crate::domain::status::{self, RuntimeState};
 use crate::util::human;
 
@@ -68,8 +69,15 @@ impl Workload {
     pub fn status_message(&self) -> String {
         match self.is_status_unknown() {
             true => format!("{}; last known status: {}", self.state_info, self.last_known_status()),
-            false => self.state_info.clone(),
+            false => self.beyond_status(&self.state_info).to_owned(),
         }
+    }
+
+    /// Returns `message`, or nothing if it only repeats the status `Error (CODE)`.
+    pub fn beyond_status<'a>(&self, message: &'a str) -> &'a str {
+        let exit = |code| Exit::new(None, None, ExitReason::Exited { code, error: String::new() });
+        let code = self.exit_code.filter(|_| self.reason == Reason::Error);
+        if code.is_some_and(|code| exit(code).description() == message) { "" } else { message }
     }
 
     /// Says what the agent does next with the workload, or what the user has to do. Empty if the

@@ -57,7 +57,7 @@ pub(crate) fn name_of(workload: &Workload) -> String {
 
 /// Returns the workload's status, followed by its status message.
 pub(crate) fn describe_state(workload: &Workload) -> String {
-    join_nonempty(&[&workload.status_text(), &workload.state_info], ": ")
+    join_nonempty(&[&workload.status_text(), workload.beyond_status(&workload.state_info)], ": ")
 }
 
 /// Says why the node of an instance is [`Delivery::NodeUnavailable`], such as `node n1 is down`.

@@ -308,7 +308,10 @@ fn ready(workload: &Workload) -> WaitState {
 }
 
 fn describe_failure(workload: &Workload) -> String {
-    join_nonempty(&[&workload.status_text(), &workload.result.message], ": ")
+    join_nonempty(
+        &[&workload.status_text(), workload.beyond_status(&workload.result.message)],
+        ": ",
+    )
 }
 
 fn describe_health_wait(workload: &Workload) -> WaitState {

@@ -19,7 +19,7 @@ use crate::support::until;
 const STEADY_STATE: &str = "\
 again     CrashLoopBackOff    0  exited with code 0; restart 1
 done      Completed           0
-failed    Error (7)           0  exited with code 7
+failed    Error (7)           0
 fragile   Running             0
 looping   CrashLoopBackOff    0  exited with code 3; restart 1
 once      Completed           0
@@ -140,7 +140,7 @@ fn states_and_restart_counts_match_on_every_engine() {
     for name in ["web-0", "web-1", "picky", "fragile"] {
         kill9(pid(&agent, name));
     }
-    let fragile = "fragile Error (137) 0 exited with code 137";
+    let fragile = "fragile Error (137) 0";
     let (web_1, picky) = ("web-1 Running 1", "picky Running 1");
     wait_for_table(&agent, &["web-0 Running 1", web_1, picky, fragile]);
     kill9(pid(&agent, "web-0"));
