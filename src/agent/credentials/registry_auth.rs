@@ -195,7 +195,15 @@ impl RegistryCredentials {
         if self.registries.lock().get(&registry.name) != Some(registry) {
             return Ok(());
         }
-        trust_files.ensure(&registry.host, &file).map_err(tls_error)
+        trust_files.ensure(&registry.host, &file).map_err(|error| match error {
+            // The advice for a TLS error would send the user to a certificate that is fine.
+            TrustError::Io { .. } => {
+                let text = format!("cannot make the engine trust {}: {error}", registry.host);
+                let error = EngineError::new(EngineErrorKind::Transient, "pull", image, text);
+                EngineError { is_host_fault: true, ..error }
+            }
+            error => tls_error(error),
+        })
     }
 }
 

@@ -82,6 +82,8 @@ pub(super) struct Job<'a> {
     pub traffic: PullTraffic,
     /// True if the engine has lost part of a download that the agent may take over.
     pub was_interrupted: bool,
+    /// True if the file that makes the engine trust the registry could not be written.
+    pub lacks_trust_file: bool,
 }
 
 /// Where the engine gets the layers of an image.
@@ -107,7 +109,8 @@ pub struct Pulled {
 
 impl<'a> Job<'a> {
     pub fn new(cancel: &'a Cancel, report: &'a mut dyn FnMut(Report)) -> Self {
-        Self { cancel, report, traffic: PullTraffic::default(), was_interrupted: false }
+        let traffic = PullTraffic::default();
+        Self { cancel, report, traffic, was_interrupted: false, lacks_trust_file: false }
     }
 
     pub fn report(&mut self, report: Report) {
@@ -317,6 +320,9 @@ impl<'a> Puller<'a> {
     ) -> (EngineResult<()>, bool) {
         // The engine's pull has its own token, so that it can be stopped without ending the job.
         let stop = job.cancel.child();
+        let (reference, mounts) = (reference_of(image), self.context.writable_mounts());
+        let auth = self.context.credentials.prepare_pull(self.engine, image, &mounts);
+        job.lacks_trust_file = auth.as_ref().is_err_and(|error| error.is_host_fault);
         let (mut done_bytes, mut progress_at, mut has_gone_back) = (0, None, false);
         let mut on_progress = |progress: PullProgress| {
             has_gone_back |= progress.done_bytes < done_bytes;
@@ -328,8 +334,6 @@ impl<'a> Puller<'a> {
                 stop.cancel();
             }
         };
-        let (reference, mounts) = (reference_of(image), self.context.writable_mounts());
-        let auth = self.context.credentials.prepare_pull(self.engine, image, &mounts);
         let result = auth.and_then(|auth| {
             let request = registry_auth::pull_request(image, &auth);
             self.engine.pull(PullRequest { image: &reference, ..request }, &stop, &mut on_progress)

@@ -22,10 +22,11 @@ use crate::domain::runtime::EngineErrorKind::{InvalidSpec, Pull, Transient, Unre
 use crate::domain::runtime::PullErrorReason::DiskFull;
 use crate::domain::runtime::{EngineError, EngineResult};
 use crate::domain::spec::image_ref::{is_same, repository_of, version_of, with_digest};
-use crate::domain::spec::{Digest, Image};
+use crate::domain::spec::{Digest, DownloadMode, Image};
 use crate::domain::status::{PullPhase, PullTraffic};
 use crate::os::cancel::Cancel;
 use crate::registry::{Platform, Repository, ResolvedImage};
+use crate::util::feature::Feature;
 
 /// One attempt to pull an image.
 struct Attempt<'a> {
@@ -50,7 +51,10 @@ impl Puller<'_> {
             self.recover_for(image, job)?;
             let was_interrupted =
                 job.was_interrupted || self.context.downloads.is_unfinished(&image.name);
-            let downloader = Downloader::choose(&self.context.download_settings(), was_interrupted);
+            let downloader = match job.lacks_trust_file {
+                true => Downloader::Agent,
+                false => Downloader::choose(&self.context.download_settings(), was_interrupted),
+            };
             Attempt { puller: self, image, downloader, requires_signature }.run(job)
         };
         let mut pulled = attempt(&mut job);
@@ -61,6 +65,16 @@ impl Puller<'_> {
                 job.enter(PullPhase::Downloading);
                 pulled = attempt(&mut job);
             }
+        } else if let Err(error) = &pulled
+            && job.lacks_trust_file
+            && self.context.download_settings().mode != DownloadMode::Engine
+            && self.engine.may_load_images()
+            && Feature::Tls.is_enabled()
+        {
+            // The agent needs no file to trust a registry, so this works with a read-only `/etc`.
+            log::info!("taking over the download: {error}");
+            job.enter(PullPhase::Downloading);
+            pulled = attempt(&mut job);
         }
         let traffic = job.traffic;
         job.report(Report::Traffic(traffic));
