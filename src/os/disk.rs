@@ -29,6 +29,11 @@ pub fn space(path: &Path) -> io::Result<Space> {
     })
 }
 
+/// Returns true if `path` is on a read-only file system, or would be if it existed.
+pub fn is_read_only(path: &Path) -> bool {
+    path.ancestors().find_map(|path| space(path).ok()).is_some_and(|space| space.is_read_only)
+}
+
 /// Returns the number of bytes available to unprivileged users on the file system that contains
 /// `path`.
 pub fn free_bytes(path: &Path) -> io::Result<u64> {

@@ -9,6 +9,7 @@ pub(crate) mod cgroup;
 pub mod clock;
 pub(crate) mod command;
 pub(crate) mod conntrack;
+pub(crate) mod containers_conf;
 pub mod descriptors;
 pub(crate) mod directory_watch;
 pub(crate) mod disk;

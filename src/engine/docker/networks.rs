@@ -1,6 +1,7 @@
 //! Creates, restores and removes the Docker and Podman networks that bargee manages.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use parking_lot::Mutex;
 use serde::Serialize;
@@ -11,6 +12,8 @@ use super::{create, url, wire};
 use crate::domain::runtime::EngineErrorKind::{InvalidSpec, NetworkNotFound, Transient};
 use crate::domain::runtime::container::{NETWORK_PREFIX, label};
 use crate::domain::runtime::{EngineError, EngineResult};
+use crate::os::containers_conf;
+use crate::os::disk::is_read_only;
 
 /// The maximum number of attempts to create a network. The engine scans the host's interfaces for a
 /// free subnet, and fails if one disappears during the scan, which happens whenever a container
@@ -126,7 +129,33 @@ pub(super) fn create(transport: &Transport, name: &str, body: &Value) -> EngineR
         }
         reply = transport.call(&request)?;
     }
-    reply.check(&request, &[201, 409], &[(400, InvalidSpec)]).map(drop)
+    reply.check(&request, &[201, 409], &[(400, InvalidSpec)])?;
+    check_stored(transport, name)
+}
+
+/// Fails if Podman has the network `name` only in memory. Podman reports success if it cannot create
+/// its directory for networks, and ports and names then stop working when its service restarts.
+fn check_stored(transport: &Transport, name: &str) -> EngineResult<()> {
+    let directory = containers_conf::network_directory();
+    // Without `/etc/containers`, Podman is not installed, or the agent is in a container.
+    if !Path::new("/etc/containers").exists() || directory.exists() || !is_read_only(&directory) {
+        return Ok(());
+    }
+    // Docker does not have this route, and a rootless Podman uses another directory.
+    let request = ApiRequest::get("get engine data directory", "", "/libpod/info");
+    let reply = transport.call(&request)?;
+    if reply.status != 200 || reply.json::<Value>(&request)?["host"]["security"]["rootless"] == true
+    {
+        return Ok(());
+    }
+    // Otherwise the next attempt would find the network, and use it.
+    transport.call(&ApiRequest::delete("remove network", name, url::network(name)))?;
+    let text = format!(
+        "Podman cannot store networks, because {} is read-only; {}",
+        directory.display(),
+        containers_conf::NETWORK_DIRECTORY_REMEDY
+    );
+    Err(EngineError::new(Transient, "create network", name, text))
 }
 
 /// Returns the error for a missing external network. The error is `Transient`, so that the
