@@ -7,5 +7,6 @@ mod file_owners;
 mod guest;
 mod limits;
 mod power_cuts;
+mod read_only;
 mod rootless;
 mod systemd;

@@ -3,6 +3,7 @@
 
 mod check;
 mod host;
+mod read_only;
 mod rootless;
 
 use std::path::Path;
@@ -20,11 +21,10 @@ use crate::limits::DOCTOR_TIMEOUT_MS;
 use crate::os::{disk, ffi};
 
 const HELP: &str = "\
-Checks the configuration, the agent, the container engine, cgroups, disk space, the clock, file \
-permissions, the trust policy and polled tags, and for a user's agent what a rootless engine needs. \
-Changes nothing. Exits with 1 if a check fails; \
-warnings do not affect the exit code. With --host, only the agent, its engine and polled tags are \
-checked.";
+Checks the configuration, the agent, the container engine, cgroups, disk space, read-only \
+directories, the clock, file permissions, the trust policy and polled tags, and for a user's \
+agent what a rootless engine needs. Changes nothing. Exits with 1 if a check fails; warnings do \
+not affect the exit code. With --host, only the agent, its engine and polled tags are checked.";
 
 /// Check the device for common problems, and show how to fix them
 #[derive(clap::Args)]
@@ -44,7 +44,7 @@ impl Args {
             checks.extend(polls(&cx));
         }
         if cx.client.is_local() {
-            checks.extend(device(global, &cx, status.is_ok(), is_user));
+            checks.extend(device(global, &cx, status.as_ref().ok(), is_user));
         }
         let has_failed = checks.iter().any(|check| check.result == Severity::Error);
         print(&mut cx, checks)?;
@@ -114,7 +114,8 @@ fn polls(cx: &Context) -> Vec<Check> {
 }
 
 /// Checks the device on which the command runs.
-fn device(global: &GlobalArgs, cx: &Context, is_agent_up: bool, is_user: bool) -> Vec<Check> {
+fn device(global: &GlobalArgs, cx: &Context, status: Option<&Status>, is_user: bool) -> Vec<Check> {
+    let is_agent_up = status.is_some();
     let mut checks = Vec::new();
     let mut settings = Vec::new();
     match (cx.io.check_config)(global.config.as_deref()) {
@@ -151,6 +152,10 @@ fn device(global: &GlobalArgs, cx: &Context, is_agent_up: bool, is_user: bool) -
         let space = Path::new(directory).ancestors().find_map(|path| disk::space(path).ok());
         checks.extend(space.map(|space| host::disk(directory, space)));
     }
+    // A rootless engine keeps its networks in the user's home directory.
+    let engine =
+        status.map(|status| &status.engine.name).or(setting("engine")).filter(|_| !is_user);
+    checks.extend(read_only::checks(engine.map_or("", String::as_str), &settings));
     checks.push(host::clock(cx.io.clock.wall_ms(), ffi::is_clock_synchronized()));
     let paths = ["api.socket", "dataDir", "manifestsDir"].into_iter().filter_map(setting);
     checks.extend(host::permissions(paths.map(Path::new)));
