@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use super::status_cache::StatusCache;
 use crate::config::Config;
-use crate::domain::ids::{ContainerId, Source, WorkloadKey};
+use crate::domain::ids::{ContainerId, DnsLabel, Source, WorkloadKey};
 use crate::domain::protocol::OperationKind;
 use crate::domain::record::Desired;
 use crate::domain::runtime::inventory::volume_prefix;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
 use crate::domain::spec::policy::{AllowedPath, DevicePolicy, HostAccess, Rule};
-use crate::domain::spec::{Network, Registry, WorkloadManifest};
+use crate::domain::spec::{Ipc, Network, Registry, Spec, WorkloadManifest};
 use crate::domain::status::WorkloadStatus;
 use crate::engine::host::paths::not_responding;
 use crate::manifest::Documents;
@@ -24,6 +24,15 @@ use crate::os::writable_mounts::WritableMounts;
 
 /// Why an adopted container is forbidden: its access to the host is unknown.
 const NO_MANIFEST: &str = "the device's policy forbids a container without a manifest";
+
+/// Returns whether a spec shares one kind of namespace with the host, and with which workload.
+type Sharing = fn(&Spec) -> (bool, Option<&DnsLabel>);
+
+/// The namespaces that a workload can share with another one.
+const JOINABLE_NAMESPACES: [(&str, Sharing); 2] = [
+    ("network", |spec| (spec.network == Network::Host, spec.network.owner())),
+    ("ipc", |spec| (spec.security_context.ipc == Ipc::Host, spec.security_context.ipc.owner())),
+];
 
 /// The device's policy, which stays the same until the agent restarts.
 #[derive(Debug)]
@@ -137,9 +146,12 @@ impl Policy {
             return Ok(());
         }
         self.rules.check(&manifest.spec).map_err(refusal)?;
-        if !self.rules.allows_namespace("network") && self.may_join_host_network(manifest) {
-            let access = "joining a workload that may be in the host's network namespace";
-            return Err(refusal(Rule::HostNamespaces.violation(access)));
+        for (name, sharing) in JOINABLE_NAMESPACES {
+            if !self.rules.allows_namespace(name) && self.may_join_host(manifest, sharing) {
+                let access =
+                    format!("joining a workload that may be in the host's {name} namespace");
+                return Err(refusal(Rule::HostNamespaces.violation(access)));
+            }
         }
         let accesses = HostAccess::of_workload(&manifest.spec);
         self.check_paths(&accesses, source)?;
@@ -193,10 +205,10 @@ impl Policy {
         used
     }
 
-    /// Returns true if `network: workload:NAME` leads to a workload with a revision that has
-    /// `network: host`, or whose container has no manifest.
-    fn may_join_host_network(&self, manifest: &WorkloadManifest) -> bool {
-        let mut owners = Vec::from_iter(manifest.spec.network.owner().cloned());
+    /// Returns true if `workload:NAME` leads to a workload with a revision that has the host's
+    /// namespace, or whose container has no manifest.
+    fn may_join_host(&self, manifest: &WorkloadManifest, sharing: Sharing) -> bool {
+        let mut owners = Vec::from_iter(sharing(&manifest.spec).1.cloned());
         let mut visited = 0;
         while let Some(name) = owners.get(visited).cloned() {
             visited += 1;
@@ -206,9 +218,9 @@ impl Policy {
                 return true;
             }
             for revision in owner.rollout.rollback_manifests.iter().chain([&owner.manifest]) {
-                match &revision.spec.network {
-                    Network::Host => return true,
-                    Network::Workload(next) if !owners.contains(next) => owners.push(next.clone()),
+                match sharing(&revision.spec) {
+                    (true, _) => return true,
+                    (_, Some(next)) if !owners.contains(next) => owners.push(next.clone()),
                     _ => {}
                 }
             }
@@ -333,10 +345,16 @@ mod tests {
                     "hooks: {preStop: [{command: [a]}, {command: [b], privileged: true}]}",
                     "securityOpt: [seccomp=unconfined]",
                     "securityOpt: [apparmor=unconfined]",
+                    "securityOpt: [systempaths=unconfined]",
+                    r#"securityOpt: ['seccomp={"defaultAction": "SCMP_ACT_ALLOW"}']"#,
+                    "annotations: {run.oci.keep_original_groups: 1}",
                     "securityOpt: ['label=type:spc_t']",
                 ],
             ),
-            (Rule::HostNamespaces, &["network: host", "pid: host", "ipc: host"]),
+            (
+                Rule::HostNamespaces,
+                &["network: host", "pid: host", "ipc: host", "userns: host", "userns: keep-id"],
+            ),
             (Rule::Capabilities, &["capAdd: [NET_ADMIN]", "capAdd: [ALL]"]),
             (
                 Rule::Devices,
@@ -489,18 +507,21 @@ mod tests {
     }
 
     #[test]
-    fn host_network_cannot_be_joined_through_older_workloads() {
-        let policy = strict(Vec::new());
-        for (name, network) in [("vpn", "host"), ("proxy", "workload:vpn"), ("db", "bridge")] {
-            let manifest = Arc::new(workload(name, &format!("network: '{network}'")));
-            let status = Arc::new(WorkloadStatus { manifest, ..new_status() });
-            policy.status_cache.apply_effect(Effect::Publish(Uid::new(name), Some(status)));
+    fn host_namespace_cannot_be_joined_through_older_workloads() {
+        for (field, private) in [("network", "bridge"), ("ipc", "shareable")] {
+            let policy = strict(Vec::new());
+            for (name, mode) in [("vpn", "host"), ("proxy", "workload:vpn"), ("db", private)] {
+                let manifest = Arc::new(workload(name, &format!("{field}: '{mode}'")));
+                let status = Arc::new(WorkloadStatus { manifest, ..new_status() });
+                policy.status_cache.apply_effect(Effect::Publish(Uid::new(name), Some(status)));
+            }
+            let manifest = Arc::new(workload("adopted", "tty: true"));
+            let mut adopted = WorkloadStatus { manifest, ..new_status() };
+            adopted.container.lacks_manifest = true;
+            let adopted = Some(Arc::new(adopted));
+            policy.status_cache.apply_effect(Effect::Publish(Uid::new("a"), adopted));
+            let joins = |name| allows(&policy, &format!("{field}: 'workload:{name}'"));
+            assert_eq!(["vpn", "proxy", "adopted", "db"].map(joins), [false, false, false, true]);
         }
-        let mut adopted =
-            WorkloadStatus { manifest: Arc::new(workload("adopted", "tty: true")), ..new_status() };
-        adopted.container.lacks_manifest = true;
-        policy.status_cache.apply_effect(Effect::Publish(Uid::new("a"), Some(Arc::new(adopted))));
-        let joins = |name| allows(&policy, &format!("network: 'workload:{name}'"));
-        assert_eq!(["vpn", "proxy", "adopted", "db"].map(joins), [false, false, false, true]);
     }
 }

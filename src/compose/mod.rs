@@ -194,6 +194,7 @@ pub fn read(input: &Input) -> Result<Project, Vec<ValidationError>> {
 pub fn read_with(input: &Input, read_file: ReadFile<'_>) -> Result<Project, Vec<ValidationError>> {
     let mut loader = Loader::new(read_file);
     let loaded = loader.load(input).and_then(|loaded| loader.resolve_environment(loaded));
+    let loaded = loaded.and_then(|loaded| loader.read_seccomp_profiles(loaded, &input.directory));
     let Loader { source_map, errors, mut warnings, has_local_paths, .. } = loader;
     let errors = RefCell::new(errors);
     let Outline { workloads, services, .. } = loaded.as_ref().map(Outline::of).unwrap_or_default();

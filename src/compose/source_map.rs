@@ -11,6 +11,7 @@ use crate::yaml::{Diagnostic, Diagnostics};
 pub enum FileKind {
     Compose,
     Env,
+    Seccomp,
 }
 
 /// One file of a Compose project.

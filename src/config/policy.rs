@@ -89,7 +89,7 @@ fn format<T: Display>(allowed: &Option<Vec<T>>) -> String {
 
 fn namespace(text: &str) -> Result<String, String> {
     let name = HOST_NAMESPACES.contains(&text).then(|| text.to_owned());
-    name.ok_or_else(|| must_be("any, none, or a list of network, pid and ipc", text))
+    name.ok_or_else(|| must_be("any, none, or a list of network, pid, ipc and user", text))
 }
 
 fn capability(text: &str) -> Result<String, String> {

@@ -56,8 +56,7 @@ pub const WEEKDAY: &[(&str, Weekday)] = &[
     ("sun", Weekday::Sunday),
 ];
 
-/// Parses `spec.pid` or `spec.ipc`. The result is true if the container shares the host's
-/// namespace.
+/// Parses `spec.pid`. The result is true if the container shares the host's namespace.
 pub fn host_namespace(field: &Field) -> Option<bool> {
     field.parse_opt("host, or \"\" for a private namespace", |text| {
         matches!(text, "" | "host").then_some(text == "host")

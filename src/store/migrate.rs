@@ -99,6 +99,9 @@ const STEPS: &[&str] = &[
     // Schema version 16: manifests and registries gained references to secrets, and the `meta`
     // table gained the secrets. Workload rows gained their releases and undo targets.
     "",
+    // Schema version 17: manifests gained `cron`, `hooks`, `annotations`, `userns`, subpaths of
+    // volumes, and more values of `ipc`, `securityOpt` and `extraHosts`.
+    "",
 ];
 
 /// Returns the newest schema version that this build supports.

@@ -243,6 +243,9 @@ fn write_configs(context: &AgentContext, spec: &Spec) -> EngineResult<()> {
 /// agent provides, and creates the container.
 fn create(context: &AgentContext, request: &CreateRequest) -> EngineResult<OperationResult> {
     let mut new = request.build();
+    for warning in engine_support::warnings(&new.manifest.spec, context.engine.get()?.kind()) {
+        log::warn!("{}: {warning}", request.key);
+    }
     add_catalog_mounts(context, &mut new);
     devices::add_linked_devices(&mut new);
     new.attach = waiting_client(context, &new.manifest)?.map(|client| client.attach);

@@ -12,7 +12,7 @@ use crate::domain::ids::{EngineKind, WorkloadKey};
 use crate::domain::protocol::{Applied, Change, Found};
 use crate::domain::record::Desired;
 use crate::domain::spec::ambiguity::host_name_warnings;
-use crate::domain::spec::{ItemKind, WorkloadManifest, image_ref};
+use crate::domain::spec::{ItemKind, WorkloadManifest, engine_support, image_ref};
 use crate::domain::status::{Blocker, WorkloadStatus};
 use crate::manifest::diff::{self, FieldChange};
 
@@ -23,7 +23,11 @@ pub fn applied(backend: &dyn StatusReader, changes: &Changes) -> wire::Applied {
     warnings.extend(network_isolation_warning(backend, &changes.workloads));
     warnings.extend(health_check_warnings(backend, changes));
     warnings.extend(ambiguous_name_warnings(backend, changes));
+    let engine = backend.status().engine_kind;
     for manifest in &changes.manifests {
+        let ignored =
+            engine.into_iter().flat_map(|it| engine_support::warnings(&manifest.spec, it));
+        warnings.extend(ignored.map(|warning| format!("{}: {warning}", manifest.key)));
         let missing = manifest.missing_secret().map(Blocker::Secret);
         warnings.extend(missing.map(|blocker| format!("{}: {blocker}", manifest.key)));
     }

@@ -91,7 +91,7 @@ pub const SERVICE: Keys = Keys {
         shm_size oom_score_adj devices device_cgroup_rules gpus cpus cpu_quota cpu_period \
         cpu_shares cpuset mem_limit mem_reservation memswap_limit pids_limit volumes volumes_from \
         tmpfs secrets configs ports expose network_mode networks links mac_address hostname \
-        domainname extra_hosts dns dns_search dns_opt x-bargee",
+        domainname extra_hosts dns dns_search dns_opt annotations userns_mode x-bargee",
     ignored: &[
         ("attach", "bargee deploy does not show the output of containers"),
         ("develop", "it only applies to docker compose watch"),
@@ -99,7 +99,6 @@ pub const SERVICE: Keys = Keys {
         ("pull_refresh_after", "set update.poll under x-bargee to follow a tag"),
     ],
     unsupported: &[
-        ("annotations", "", "bargee passes no annotations to the runtime; use labels or remove it"),
         ("blkio_config", "", "bargee cannot limit block I/O; remove it"),
         ("cgroup", "private", "bargee cannot share the host's cgroup namespace; remove it"),
         ("cgroup_parent", "", "the engine chooses the container's cgroup; remove it"),
@@ -113,7 +112,6 @@ pub const SERVICE: Keys = Keys {
         ("provider", "", "bargee only runs containers; run this service separately"),
         ("storage_opt", "", "bargee passes no options to the storage driver; remove it"),
         ("use_api_socket", "false", "mount the engine's socket under volumes instead"),
-        ("userns_mode", "host", "the engine's configuration decides on user namespaces; remove it"),
         ("uts", "", "bargee cannot share the host's UTS namespace; set hostname instead"),
     ],
 };
@@ -195,11 +193,8 @@ pub const MOUNT_BIND: Keys = Keys {
     unsupported: &[("recursive", "enabled", "bind mounts always include submounts; remove it")],
 };
 
-pub const MOUNT_VOLUME: Keys = Keys {
-    honored: "nocopy",
-    ignored: &[("labels", NO_LABELS)],
-    unsupported: &[("subpath", "", "bargee mounts whole volumes; use a separate volume")],
-};
+pub const MOUNT_VOLUME: Keys =
+    Keys { honored: "nocopy subpath", ignored: &[("labels", NO_LABELS)], unsupported: &[] };
 
 pub const MOUNT_TMPFS: Keys = Keys::honored("size mode");
 

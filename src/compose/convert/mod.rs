@@ -219,6 +219,8 @@ struct Service<'a> {
     mounts: mounts::Mounts,
     /// The aliases that other services give this service in their `links`.
     link_aliases: Vec<networks::Alias>,
+    /// True if another service joins this service's IPC namespace.
+    has_joined_ipc: bool,
 }
 
 impl Service<'_> {
@@ -263,6 +265,7 @@ impl<'a> Services<'a> {
                 alternate_name: dns_label(&alternate).ok(),
                 mounts,
                 link_aliases: Vec::new(),
+                has_joined_ipc: false,
             });
         }
         for service in &mut all {
@@ -271,6 +274,11 @@ impl<'a> Services<'a> {
         let mut services = Self { all, by_name, by_container_name };
         for (index, alias) in networks::link_aliases(&services) {
             services.all[index].link_aliases.push(alias);
+        }
+        for index in 0..services.all.len() {
+            if let Some(owner) = security::ipc_owner(&services, &services.all[index].members) {
+                services.all[owner].has_joined_ipc = true;
+            }
         }
         services
     }

@@ -51,6 +51,7 @@ struct Options {
     no_copy: bool,
     selinux: Option<String>,
     propagation: Option<String>,
+    subpath: Option<ManifestValue>,
 }
 
 /// A top-level Compose volume, converted to the `source` and options of a bargee manifest mount.
@@ -188,6 +189,12 @@ fn long_mount(
     }
     if let Some(volume) = optional_section(project, volume.as_ref(), &keys::MOUNT_VOLUME) {
         options.no_copy = is_true(&volume, "nocopy");
+        options.subpath = read(&volume, "subpath", |field| {
+            if !values::is_word(&kind, "volume") || given(&members, "source").is_none() {
+                return field.reject("only a named volume can have a subpath");
+            }
+            text(field)
+        });
     }
     let source = match (kind.text("bind, volume or tmpfs")?, text_at(&members, "source")) {
         ("bind", Some(path)) => Source::HostPath(path.to_owned()),
@@ -373,6 +380,7 @@ impl UsedMount<'_> {
                 ("readOnly", flag(self.read_only)),
                 ("create", flag(create)),
                 ("noCopy", flag(no_copy)),
+                ("subpath", options.subpath.clone()),
                 ("selinux", options.selinux.as_ref().map(|label| origin.with_text(label))),
                 ("propagation", propagation.map(|mode| origin.with_text(mode))),
             ];

@@ -103,22 +103,22 @@ pub fn fields(project: &Project, service: &Service, mode: &Mode) -> Vec<Pair> {
         ("expose", unless(is_shared, "expose", strings)),
         ("hostname", read(members, "hostname", text)),
         ("domainname", unless(is_shared, "domainname", text)),
-        ("extraHosts", read(members, "extra_hosts", |field| values::map_values(field, address))),
+        ("extraHosts", read(members, "extra_hosts", |field| values::map_values(field, addresses))),
         ("dns", unless(is_offline, "dns", strings)),
         ("dnsSearch", unless(is_shared || is_offline, "dns_search", strings)),
         ("dnsOptions", unless(is_shared || is_offline, "dns_opt", strings)),
     ]
 }
 
-/// Converts the IP address of one host name in `extra_hosts`.
-fn address(field: &Field) -> Option<ManifestValue> {
-    let read = |field: &Field| Some(field.text("an IP address")?.to_owned());
-    let addresses = if field.is_list() { items(field, read) } else { vec![read(field)?] };
-    let first = addresses.first()?;
-    if addresses.iter().any(|address| address != first) {
-        return field.reject("several addresses for one host name are not supported; keep one");
+/// Converts the IP addresses of one host name in `extra_hosts`.
+fn addresses(field: &Field) -> Option<ManifestValue> {
+    if !field.is_list() {
+        return text(field);
     }
-    Some(ManifestValue::text(field, first))
+    match items(field, text).as_slice() {
+        [address] => Some(address.clone()),
+        _ => strings(field),
+    }
 }
 
 /// Builds the manifest's `spec.networks`. Returns `None` if the service joins only the default

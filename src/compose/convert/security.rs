@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 
 use super::output::{ManifestValue, Pair};
 use super::values::{self, flag, integer, is_true, items, map_values, read, unique_strings};
-use super::{Project, keys};
-use crate::util::text::quoted;
+use super::{Project, Service, Services, keys};
+use crate::util::text::{must_be, quoted};
 use crate::yaml::field::{Field, Members};
 
-pub fn fields(project: &Project, service: &Members) -> Vec<Pair> {
+pub fn fields(project: &Project, services: &Services, service: &Service) -> Vec<Pair> {
+    let ipc = ipc(services, service);
+    let service = &service.members;
     let shm_size = |field: &Field| {
-        if is_host(service, "ipc") {
-            project.warn(field, "is ignored, because ipc: host uses the host's /dev/shm");
+        if is_host(service, "ipc") || ipc_owner(services, service).is_some() {
+            project.warn(field, "is ignored, because a shared IPC namespace has its own /dev/shm");
             return None;
         }
         values::size(field)
@@ -28,10 +30,12 @@ pub fn fields(project: &Project, service: &Members) -> Vec<Pair> {
         ("capAdd", cap_add),
         ("capDrop", cap_drop),
         ("securityOpt", read(service, "security_opt", |list| unique_strings(list, security_opt))),
+        ("annotations", read(service, "annotations", values::string_map)),
         ("sysctls", read(service, "sysctls", values::string_map)),
         ("ulimits", read(service, "ulimits", ulimits)),
-        ("pid", read(service, "pid", namespace)),
-        ("ipc", read(service, "ipc", namespace)),
+        ("pid", read(service, "pid", pid)),
+        ("ipc", ipc),
+        ("userns", read(service, "userns_mode", values::text)),
         ("shmSize", read(service, "shm_size", shm_size)),
         ("oomScoreAdj", read(service, "oom_score_adj", oom_score_adj)),
     ]
@@ -52,17 +56,45 @@ fn is_host(service: &Members, namespace: &str) -> bool {
     service.get(namespace).is_some_and(|field| values::is_word(&field, "host"))
 }
 
-/// Converts a service's `pid` or `ipc` namespace mode.
-fn namespace(field: &Field) -> Option<ManifestValue> {
+fn pid(field: &Field) -> Option<ManifestValue> {
     match field.text("host or private")? {
         "host" => Some(ManifestValue::text(field, "host")),
-        // `shareable` differs from `private` only if another container joins the namespace.
-        "private" | "shareable" => None,
+        "private" => None,
         other => field.reject(format_args!(
             "{} is not supported: a container has its own namespace or the host's; to share one \
              between services, set host on each of them",
             quoted(other)
         )),
+    }
+}
+
+/// Converts a service's `ipc`. A namespace is `shareable` exactly if another service joins it,
+/// because the setting has no other effect.
+fn ipc(services: &Services, service: &Service) -> Option<ManifestValue> {
+    let shareable =
+        || service.has_joined_ipc.then(|| ManifestValue::text(service.field, "shareable"));
+    let Some(field) = values::given(&service.members, "ipc") else { return shareable() };
+    let expected = "host, private, shareable or service:NAME";
+    let text = field.text(expected)?;
+    let owner = match text.split_once(':').unwrap_or((text, "")) {
+        ("host", "") => return Some(ManifestValue::text(&field, text)),
+        ("private" | "shareable", "") => return shareable(),
+        ("service", name) => services.find(name, &field)?,
+        ("container", name) => services.find_container(name, &field)?,
+        _ => return field.reject(must_be(expected, text)),
+    };
+    let Some(workload) = owner.workloads.first() else {
+        return field.reject("cannot share the IPC namespace of a service that has no replicas");
+    };
+    Some(ManifestValue::text(&field, format!("workload:{workload}")))
+}
+
+/// Returns the index of the service whose IPC namespace `service` joins, without reporting errors.
+pub fn ipc_owner(services: &Services, service: &Members) -> Option<usize> {
+    match values::scalar(&service.get("ipc")?)?.split_once(':')? {
+        ("service", name) => services.by_name.get(name).copied(),
+        ("container", name) => services.by_container_name.get(name).copied(),
+        _ => None,
     }
 }
 
@@ -96,16 +128,12 @@ fn capabilities(
 }
 
 /// Normalizes the spelling of a `security_opt` item, so that duplicates can be detected.
-fn security_opt(item: &Field, text: &str) -> Option<String> {
+fn security_opt(_: &Field, text: &str) -> Option<String> {
     match text.split_once('=').or_else(|| text.split_once(':')) {
         Some((name @ "no-new-privileges", "true" | "True" | "TRUE" | "1")) => Some(name.to_owned()),
         Some(("no-new-privileges", "false" | "False" | "FALSE" | "0") | ("seccomp", "builtin")) => {
             None
         }
-        Some(("seccomp", profile)) if profile != "unconfined" => item.reject(
-            "a seccomp profile file is not supported; remove it to use the engine's default \
-             profile, or use seccomp=unconfined",
-        ),
         Some((name, value)) => Some(format!("{name}={value}")),
         None => Some(text.to_owned()),
     }

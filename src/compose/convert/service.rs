@@ -24,7 +24,7 @@ pub fn manifests<'a>(
     let rest = [
         mounts::other_fields(service),
         networks::fields(project, service, &network),
-        security::fields(project, members),
+        security::fields(project, services, service),
         resources::fields(project, service, deploy.as_ref()),
         lifecycle::fields(project, services, service, deploy.as_ref()),
     ]

@@ -94,6 +94,8 @@ fn compose_keys_equal_their_native_fields() {
         ("ports: ['80:80/tcp', {target: 80, published: 80}]", "ports: ['80:80']"),
         ("volumes: ['/a:/x/', '/b:/x:ro']", "volumes: ['/b:/x:ro,create']"),
         ("tmpfs: ['/t:noexec,size=64K,relatime,exec']", "tmpfs: ['/t:size=64Ki,exec']"),
+        ("ipc: 'container:pg', userns_mode: host", "ipc: 'workload:db', userns: host"),
+        ("extra_hosts: {a: ['::1', 1.1.1.1, '::1']}", "extraHosts: {a: ['::1', 1.1.1.1]}"),
         ("network_mode: 'container:pg'", "network: 'workload:db'"),
         ("network_mode: bridge, dns: ['', 1.1.1.1, 1.1.1.1]", "dns: [1.1.1.1]"),
         ("gpus: all, devices: [nvidia.com/gpu=all]", "cdiDevices: [nvidia.com/gpu=all]"),
@@ -122,6 +124,7 @@ fn key_without_effect_gets_a_warning_and_the_rest_is_valid() {
         ("privileged: true, cap_drop: [ALL]", "cap_drop"),
         ("pid: host, init: true", "init"),
         ("ipc: host, shm_size: 1g", "shm_size"),
+        ("ipc: 'service:db', shm_size: 1g", "shm_size"),
         ("stop_grace_period: 2d", "stop_grace_period"),
         ("healthcheck: {test: a, start_interval: 1s}", "healthcheck.start_interval"),
         ("healthcheck: {test: a, retries: 5000}", "healthcheck.retries"),
@@ -179,7 +182,7 @@ fn key_that_cannot_be_honored_is_an_error() {
             "volumes[0].volume.subpath",
         ),
         ("secrets: [key]", "secrets[0]"),
-        ("security_opt: [seccomp=./profile.json]", "security_opt[0]"),
+        ("ipc: 'container:other'", "ipc"),
     ] {
         assert_eq!(
             try_convert(&project(compose)).err(),
@@ -335,6 +338,31 @@ fn secrets_and_env_files_become_secrets_in_a_cluster() {
     let used: Vec<_> = web.spec.secret_refs().map(|secret| secret.name.as_str()).collect();
     assert_eq!(used, ["web-env-file", "tls-key", "token", "db-password"]);
     assert!(web.spec.mounts.is_empty() && !web.json.contains("hunter2"), "{}", web.json);
+}
+
+#[test]
+fn seccomp_profile_is_read_into_the_manifest() {
+    let read = |name: &str| {
+        let text = project(&format!("security_opt: ['seccomp:{name}']"));
+        let files = vec![("compose.yaml".to_owned(), text)];
+        let input = crate::compose::Input { files, directory: "/app".into(), ..Default::default() };
+        let mut read_file = |path: &std::path::Path| -> std::io::Result<Vec<u8>> {
+            match path.to_str() {
+                Some("/app/good") => Ok(b"{\n  \"defaultAction\": \"SCMP_ACT_LOG\"\n}\n".to_vec()),
+                Some("/app/bad") => Ok(b"hunter2".to_vec()),
+                _ => Err(std::io::ErrorKind::NotFound.into()),
+            }
+        };
+        crate::compose::read_with(&input, &mut read_file)
+    };
+    let all = manifest::parse(&[(String::new(), read("./good").unwrap().manifests)], None).unwrap();
+    let profile = all.workloads[0].spec.security_context.seccomp_profile().unwrap();
+    assert_eq!(profile.json, r#"{"defaultAction":"SCMP_ACT_LOG"}"#);
+    for name in ["bad", "missing"] {
+        let error = read(name).unwrap_err().remove(0);
+        assert_eq!(error.field, "services.web.security_opt[0]");
+        assert!(!error.message.contains("hunter2"), "{error}");
+    }
 }
 
 #[test]

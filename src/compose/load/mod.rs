@@ -28,6 +28,7 @@ mod merge;
 mod normalize;
 mod paths;
 mod references;
+mod seccomp;
 mod selection;
 mod tree;
 

@@ -1,5 +1,5 @@
-//! With `network: workload:NAME`, a workload shares the network namespace of another workload, its
-//! network owner. This module notifies such workloads when their network owner starts or stops.
+//! With `workload:NAME` as its `network` or `ipc`, a workload shares a namespace of another one,
+//! its namespace owner. This module notifies such workloads when their owner starts or stops.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,13 +8,13 @@ use crate::domain::state::Cx;
 use crate::domain::workload::namespace_owner::OwnerState;
 use crate::domain::workload::{Slot, Workload};
 
-/// Maps each network owner to the workloads that share its network namespace. Unlike the dependency
+/// Maps each namespace owner to the workloads that share its namespace. Unlike the dependency
 /// index, this index also covers containers from older manifests, such as after a rollback.
 #[derive(Debug, Default)]
 pub(crate) struct NamespaceOwners(BTreeMap<WorkloadKey, BTreeSet<Uid>>);
 
 impl NamespaceOwners {
-    /// Updates the workload `uid` with the current state of the workloads whose network namespace
+    /// Updates the workload `uid` with the current state of the workloads whose namespace
     /// it shares. Called before the workload is reconciled.
     pub fn refresh(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(workload) = cx.workloads.get(uid) else { return };
@@ -30,7 +30,7 @@ impl NamespaceOwners {
         }
     }
 
-    /// Queues for reconciliation each workload that shares the network namespace of the workload
+    /// Queues for reconciliation each workload that shares a namespace of the workload
     /// `uid` and has an outdated copy of that workload's state.
     pub fn notify(&mut self, cx: &mut Cx, uid: &Uid) {
         let Some(key) = cx.workloads.get(uid).map(Workload::key) else { return };
@@ -47,7 +47,7 @@ impl NamespaceOwners {
     }
 }
 
-/// Returns the state of the workload `key`, whose network namespace other workloads share. Includes
+/// Returns the state of the workload `key`, whose namespace other workloads share. Includes
 /// a workload that is being removed, because it keeps running until its dependents have stopped.
 fn owner_state(cx: &Cx, key: &WorkloadKey) -> OwnerState {
     let mut candidates = cx.workloads.being_removed(key).chain(cx.workloads.by_key(key));

@@ -18,8 +18,9 @@ pub(crate) fn create_request(
     engine: Option<EngineKind>,
 ) -> CreateRequest {
     let (env, mut manifest) = (&cx.env, workload.manifest_for_create(&container.gpus));
-    let owner =
-        manifest.spec.network.owner().and_then(|name| workload.running_namespace_owner(name));
+    let owners = manifest.spec.namespace_owners();
+    let namespace_owners =
+        owners.filter_map(|name| workload.running_namespace_owner(name)).cloned().collect();
     let mut former_tag = None;
     if let Some(digest) = &container.repo_digest {
         former_tag = Some(manifest.spec.image.clone()).filter(|image| !image.contains('@'));
@@ -41,7 +42,7 @@ pub(crate) fn create_request(
         generation: container.generation,
         spec_hash: container.spec_hash,
         auto_remove: workload.is_auto_removed(),
-        namespace_owner: owner.cloned(),
+        namespace_owners,
         gpus: container.gpus,
         store: env.store.clone(),
         node: env.node.clone(),

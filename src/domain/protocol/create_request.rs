@@ -50,8 +50,8 @@ pub struct CreateRequest {
     pub spec_hash: SpecHash,
     /// True for a `bargee run --rm` job.
     pub auto_remove: bool,
-    /// The running container whose network namespace the new one joins, if any.
-    pub namespace_owner: Option<NamespaceOwner>,
+    /// The running containers whose namespaces the new one joins.
+    pub namespace_owners: Box<[NamespaceOwner]>,
     /// The GPUs that the agent has added to the CDI devices of `manifest`.
     pub gpus: Box<[String]>,
     /// The ID of the agent's local store.
@@ -106,7 +106,7 @@ impl CreateRequest {
             (label::GPUS, (!self.gpus.is_empty()).then(|| self.gpus.join(","))),
             (label::CLUSTER, self.cluster_identifier.clone()),
             ("edgelet.iofog.org/runtime-engine", self.iofog_engine()),
-            (label::NAMESPACE_OWNERS, self.namespace_owner.as_ref().map(NamespaceOwner::to_label)),
+            (label::NAMESPACE_OWNERS, NamespaceOwner::to_label(&self.namespace_owners)),
         ];
         labels.extend(optional.into_iter().filter_map(|(name, value)| Some((name.into(), value?))));
         labels

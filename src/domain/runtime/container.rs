@@ -104,33 +104,40 @@ pub struct OwnerLabels {
     pub store: StoreId,
     /// The name of the node that created the container, from the `bargee.node` label.
     pub node: String,
-    /// The container whose network namespace this one shares, from the `bargee.network-owner`
-    /// label.
-    pub namespace_owner: Option<Box<NamespaceOwner>>,
+    /// The containers whose network or IPC namespace this one shares, from the
+    /// `bargee.network-owner` label.
+    pub namespace_owners: Box<[NamespaceOwner]>,
     /// The CDI names of the container's GPUs, from the `bargee.gpus` label.
     pub gpus: Box<[String]>,
 }
 
-/// Identifies a container whose network namespace other containers share. Includes the start time,
-/// because the container gets a new namespace at each start.
+/// Identifies a container whose namespaces other containers share. Includes the start time,
+/// because the container gets new namespaces at each start.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NamespaceOwner {
     /// The name of the container's workload.
     pub name: DnsLabel,
-    /// The ID of the container that owns the network namespace.
+    /// The ID of the container that owns the namespaces.
     pub container: ContainerId,
     /// When that container started, in Unix nanoseconds on the engine's clock.
     pub started_at_ns: u64,
 }
 
 impl NamespaceOwner {
-    /// Returns the value of the `bargee.network-owner` label.
-    pub fn to_label(&self) -> String {
-        format!("{}/{}/{}", self.name, self.container.as_str(), self.started_at_ns)
+    /// Returns the value of the `bargee.network-owner` label, or `None` without an owner.
+    pub fn to_label(owners: &[Self]) -> Option<String> {
+        let entries = owners.iter().map(|Self { name, container, started_at_ns }| {
+            format!("{name}/{}/{started_at_ns}", container.as_str())
+        });
+        (!owners.is_empty()).then(|| entries.collect::<Vec<_>>().join(","))
     }
 
-    /// Parses the value of the `bargee.network-owner` label. Returns `None` if it is malformed.
-    pub fn from_label(text: &str) -> Option<Self> {
+    /// Parses the value of the `bargee.network-owner` label, and skips malformed entries.
+    pub fn from_label(text: &str) -> Box<[Self]> {
+        text.split(',').filter_map(Self::parse).collect()
+    }
+
+    fn parse(text: &str) -> Option<Self> {
         let (name, rest) = text.split_once('/')?;
         let (container, started_at_ns) = rest.split_once('/')?;
         let (name, started_at_ns) = (DnsLabel::parse(name).ok()?, started_at_ns.parse().ok()?);
@@ -190,8 +197,8 @@ pub mod label {
     pub const GPUS: &str = "bargee.gpus";
     /// Container label that is present if the agent resolved a directory of links to devices.
     pub const LINKED_DEVICES: &str = "bargee.linked-devices";
-    /// Container label that identifies the container whose network namespace the labeled container
-    /// shares, and that container's start time.
+    /// Container label that identifies the containers whose network or IPC namespace the labeled
+    /// container shares, and their start times.
     pub const NAMESPACE_OWNERS: &str = "bargee.network-owner";
     /// Container label with a JSON list of the networks that the agent connects the container to
     /// before each start.
@@ -220,9 +227,8 @@ impl OwnerLabels {
             spec_hash: SpecHash::new(get(label::SPEC_HASH)?),
             store: StoreId::new(get(label::STORE)?),
             node: get(label::NODE)?.to_owned(),
-            namespace_owner: get(label::NAMESPACE_OWNERS)
-                .and_then(NamespaceOwner::from_label)
-                .map(Box::new),
+            namespace_owners: get(label::NAMESPACE_OWNERS)
+                .map_or_else(Box::default, NamespaceOwner::from_label),
             gpus: get(label::GPUS)
                 .map_or_else(Box::default, |names| names.split(',').map(str::to_owned).collect()),
         })
@@ -259,7 +265,7 @@ pub struct ContainerDetails {
     /// The container's lifecycle state at the time of the inspect.
     pub state: ContainerState,
     /// The agent's labels, or `None` if the container does not belong to bargee. Also `None` in a
-    /// workload's cached copy, unless the container joined another's network namespace. Check
+    /// workload's cached copy, unless the container joined another's namespace. Check
     /// ownership only on a fresh inspect result.
     pub labels: Option<Box<OwnerLabels>>,
     /// When the container last started, in Unix nanoseconds on the engine's clock, or 0 if it never

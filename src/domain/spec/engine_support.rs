@@ -5,10 +5,10 @@
 //! If the engine does not support a field, the agent rejects any non-default value and does not
 //! send the default value to the engine.
 
-use self::Support::{Emulated, Native, Unsupported};
+use self::Support::{Emulated, Ignored, Native, Unsupported};
 use super::health_check::{HealthCheck, Test};
 use super::network::{Network, NetworkOptions, StaticAddresses};
-use super::security::SecurityOpt;
+use super::security::{SecurityOpt, UserNamespace};
 use super::workload::{MountSource, Spec};
 use crate::domain::ids::EngineKind;
 
@@ -22,6 +22,9 @@ pub enum Support {
     Native,
     /// The agent implements the manifest field because the engine does not.
     Emulated,
+    /// The field has no effect on the engine and does not change how the container runs, so it only
+    /// causes a warning.
+    Ignored,
     /// The engine cannot implement the field, or the agent does not pass it on yet. A manifest that
     /// uses the field is rejected.
     Unsupported,
@@ -68,9 +71,23 @@ impl FieldSupport {
 /// Returns the manifest fields that `spec` uses and `engine` does not support, in the order of the
 /// engine support table.
 pub fn unsupported(spec: &Spec, engine: EngineKind) -> impl Iterator<Item = &'static FieldSupport> {
+    used(spec, engine, Unsupported)
+}
+
+/// Returns a warning for each manifest field that `spec` uses and that has no effect on `engine`.
+pub fn warnings(spec: &Spec, engine: EngineKind) -> impl Iterator<Item = String> {
+    let describe =
+        move |row: &FieldSupport| format!("{} is ignored on {}", row.field, engine.as_str());
+    used(spec, engine, Ignored).map(describe)
+}
+
+fn used(
+    spec: &Spec,
+    engine: EngineKind,
+    support: Support,
+) -> impl Iterator<Item = &'static FieldSupport> {
     TABLE.iter().filter(move |row| {
-        row.support_on(engine) == Support::Unsupported
-            && row.is_used.is_some_and(|is_used| is_used(spec))
+        row.support_on(engine) == support && row.is_used.is_some_and(|is_used| is_used(spec))
     })
 }
 
@@ -180,7 +197,8 @@ pub const TABLE: &[FieldSupport] = &[
     // then parses the result as CSV.
     for_values(("spec.volumes", "a path with a comma, quote or line break"), NOT_ON_PODMAN, |s| {
         let targets = s.mounts.iter().map(|mount| mount.target.as_str());
-        let mut paths = s.host_paths().map(|(path, _)| path).chain(targets);
+        let subpaths = s.mounts.iter().filter_map(|mount| mount.options.subpath.as_deref());
+        let mut paths = s.host_paths().map(|(path, _)| path).chain(targets).chain(subpaths);
         paths.any(|path| path.contains(CSV_CHARACTERS))
     }),
     native("spec.volumes[].source"),
@@ -199,6 +217,15 @@ pub const TABLE: &[FieldSupport] = &[
     unchecked("spec.volumes[].external", AGENT_ON_CONTAINERD),
     unchecked("spec.volumes[].engineName", AGENT_ON_CONTAINERD),
     unchecked("spec.volumes[].noCopy", AGENT_ON_CONTAINERD),
+    // containerd follows links when it mounts a path, and another container that has the volume
+    // could swap one in after any check by the agent.
+    checked("spec.volumes[].subpath", NOT_ON_CONTAINERD, |s| {
+        s.mounts.iter().any(|mount| mount.options.subpath.is_some())
+    }),
+    // Podman takes the two options only in different syntaxes.
+    for_values(("spec.volumes[].subpath", "a subpath with noCopy"), ONLY_DOCKER, |s| {
+        s.mounts.iter().any(|mount| mount.options.subpath.is_some() && mount.options.no_copy)
+    }),
     // On containerd, a volume is a plain directory.
     unchecked("spec.volumes[].driver", AGENT_ON_CONTAINERD),
     for_values(("spec.volumes[].driver", "a volume plugin"), NOT_ON_CONTAINERD, |s| {
@@ -311,12 +338,25 @@ pub const TABLE: &[FieldSupport] = &[
             .iter()
             .any(|option| matches!(option, SecurityOpt::Label(_)))
     }),
+    for_values(
+        ("spec.securityOpt", "a seccomp profile with archMap, name, includes or excludes"),
+        NOT_ON_CONTAINERD,
+        |s| s.security_context.seccomp_profile().is_some_and(|profile| profile.has_extensions),
+    ),
+    native("spec.annotations"),
     native("spec.sysctls"),
     native("spec.ulimits"),
     native("spec.ulimits.NAME.soft"),
     native("spec.ulimits.NAME.hard"),
     native("spec.pid"),
     native("spec.ipc"),
+    for_values(("spec.ipc", "the namespace of another workload"), NOT_ON_CONTAINERD, |s| {
+        s.security_context.ipc.owner().is_some()
+    }),
+    native("spec.userns"),
+    for_values(("spec.userns", "keep-id"), [Unsupported, Native, Unsupported], |s| {
+        matches!(s.security_context.userns, Some(UserNamespace::KeepId(_)))
+    }),
     native("spec.shmSize"),
     unchecked("spec.init", AGENT_ON_CONTAINERD),
     native("spec.oomScoreAdj"),
@@ -405,8 +445,8 @@ pub const TABLE: &[FieldSupport] = &[
     }),
     unchecked("spec.log.maxSize", AGENT_ON_CONTAINERD),
     // Podman keeps only one log file and starts it over when it is full.
-    checked("spec.log.maxFiles", [Native, Unsupported, Emulated], |s| {
-        s.log.max_files != crate::limits::LOG_FILES_KEPT
+    checked("spec.log.maxFiles", [Native, Ignored, Emulated], |s| {
+        ![1, crate::limits::LOG_FILES_KEPT].contains(&s.log.max_files)
     }),
     checked("spec.log.options", NOT_ON_CONTAINERD, |s| {
         s.log.options.keys().any(|name| PODMAN_LOG_OPTIONS.contains(&name.as_str()))
@@ -508,6 +548,16 @@ mod tests {
             row.unsupported_message(EngineKind::Docker),
             "k8s-file is not supported on docker"
         );
+    }
+
+    #[test]
+    fn several_log_files_only_cause_a_warning_on_podman() {
+        let mut spec = Spec::new("a");
+        let count = |spec: &Spec| EngineKind::ALL.map(|engine| warnings(spec, engine).count());
+        assert_eq!(count(&spec), [0, 0, 0]);
+        spec.log.max_files = 5;
+        assert_eq!(count(&spec), [0, 1, 0]);
+        assert_eq!(unsupported_fields(&spec, EngineKind::Podman), [""; 0]);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use super::hooks::{Hook, HookPhase};
 use super::mount::{ConfigContent, InlineConfig, MountOptions, Propagation, Relabel, VolumeNaming};
 use super::network::{Attachment, Network, NetworkOptions, StaticAddresses, Subnet};
 use super::secret::SecretRef;
-use super::security::{Device, SecurityContext, SecurityOpt, Ulimit};
+use super::security::{Device, Ipc, SecurityContext, SecurityOpt, Ulimit, UserNamespace};
 use super::workload::{
     EnvFile, LogSpec, Mount, MountSource, Port, Reservations, Spec, WorkloadManifest,
 };
@@ -206,8 +206,10 @@ impl Hasher {
     }
 
     fn mount_options(&mut self, options: &MountOptions) {
-        let MountOptions { selinux, propagation, create, naming, no_copy, driver, driver_options } =
-            options;
+        #[rustfmt::skip]
+        let MountOptions {
+            selinux, propagation, create, naming, no_copy, subpath, driver, driver_options,
+        } = options;
         self.option("selinux", selinux.map(Relabel::as_str));
         self.option("propagation", propagation.map(Propagation::as_str));
         self.flag("create", *create);
@@ -217,6 +219,7 @@ impl Hasher {
             VolumeNaming::External => self.field("externalVolume", &[]),
         }
         self.flag("noCopy", *no_copy);
+        self.option("subpath", subpath.as_deref());
         self.option("volumeDriver", driver.as_deref());
         for (name, value) in driver_options {
             self.field("volumeDriverOption", &[name, value]);
@@ -262,8 +265,11 @@ impl Hasher {
         #[rustfmt::skip]
         let SecurityContext {
             groups, privileged, read_only, cap_add, cap_drop, security_opts, sysctls, ulimits,
-            host_pid, host_ipc, shm_bytes, init, oom_score_adj, hostname, domainname, extra_hosts,
-            dns, dns_search, dns_options, tmpfs, devices, cdi_devices, device_cgroup_rules,
+            host_pid, ipc, userns, annotations, shm_bytes, init, oom_score_adj, hostname,
+            domainname, dns, dns_search, dns_options, tmpfs, devices, cdi_devices,
+            device_cgroup_rules,
+            // Read through `host_entries`.
+            extra_hosts: _,
         } = security;
         self.texts("groupAdd", groups);
         self.flag("privileged", *privileged);
@@ -274,6 +280,8 @@ impl Hasher {
             match opt {
                 SecurityOpt::NoNewPrivileges => self.field("noNewPrivileges", &[]),
                 SecurityOpt::SeccompUnconfined => self.field("seccompUnconfined", &[]),
+                SecurityOpt::SeccompProfile(profile) => self.field("seccomp", &[&profile.json]),
+                SecurityOpt::SystemPathsUnconfined => self.field("systemPathsUnconfined", &[]),
                 SecurityOpt::AppArmor(profile) => self.field("appArmor", &[profile]),
                 SecurityOpt::Label(label) => self.field("label", &[label]),
             }
@@ -288,12 +296,20 @@ impl Hasher {
             self.field("ulimit", &[name, &soft, &hard]);
         }
         self.flag("hostPid", *host_pid);
-        self.flag("hostIpc", *host_ipc);
+        match ipc {
+            Ipc::Private => {}
+            Ipc::Host => self.flag("hostIpc", true),
+            Ipc::Shareable | Ipc::Workload(_) => self.field("ipc", &[&ipc.to_string()]),
+        }
+        self.option("userns", userns.as_ref().map(UserNamespace::as_str));
+        for (name, value) in annotations {
+            self.field("annotation", &[name, value]);
+        }
         self.number("shmSize", *shm_bytes);
         self.flag("init", *init);
         self.number("oomScoreAdj", Some(*oom_score_adj).filter(|score| *score != 0));
         self.option("hostname", hostname.as_deref());
-        for (name, ip) in extra_hosts {
+        for (name, ip) in security.host_entries() {
             self.field("extraHost", &[name, &ip.to_string()]);
         }
         for ip in dns {

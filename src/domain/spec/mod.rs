@@ -41,7 +41,10 @@ pub use secret::{
     HeldVersion, LocalSecret, LocalSecrets, NewSecret, SecretDocument, SecretKey, SecretRef,
     SecretValue, is_secret_version,
 };
-pub use security::{Device, DeviceCgroupRule, SecurityContext, SecurityOpt, Tmpfs, Ulimit};
+pub use security::{
+    Device, DeviceCgroupRule, Ipc, SeccompProfile, SecurityContext, SecurityOpt, Tmpfs, Ulimit,
+    UserNamespace,
+};
 pub use update::{OnUpdateFailure, UpdateSpec, UpdateStrategy};
 pub use window::UpdateWindow;
 pub use workload::{

@@ -17,6 +17,8 @@ pub struct MountOptions {
     pub naming: VolumeNaming,
     /// If true, the engine does not copy the image's files into an empty volume.
     pub no_copy: bool,
+    /// The relative path in a named volume that is mounted in place of the whole volume.
+    pub subpath: Option<String>,
     /// The volume driver to use if the volume has to be created. `None` selects the `local` driver.
     pub driver: Option<String>,
     /// The options that the volume driver gets when a missing volume is created.

@@ -32,7 +32,7 @@ pub enum Network {
     /// it.
     Named(String),
     /// The container shares the network namespace of this workload of the same application, which
-    /// is called the network owner.
+    /// is called the namespace owner.
     Workload(DnsLabel),
     /// The entries of `spec.networks` by key. Never empty.
     Attached(BTreeMap<String, Attachment>),

@@ -6,19 +6,20 @@ use std::fmt;
 use std::path::{Component, Path, PathBuf};
 
 use super::{
-    CaCertificate, HookPhase, LogSpec, Mount, MountSource, Network, Password, Registry,
+    CaCertificate, HookPhase, Ipc, LogSpec, Mount, MountSource, Network, Password, Registry,
     SecurityContext, SecurityOpt, Spec,
 };
 
 /// The namespaces that a container can share with the host.
-pub const HOST_NAMESPACES: [&str; 3] = ["network", "pid", "ipc"];
+pub const HOST_NAMESPACES: [&str; 4] = ["network", "pid", "ipc", "user"];
 /// The prefix of an entry of `policy.allowedDevices` that names an OCI runtime.
 pub const RUNTIME_PREFIX: &str = "runtime:";
 
 /// The host access that a device allows. A list that is `None` allows anything.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct DevicePolicy {
-    /// If true, containers may not be privileged or turn off seccomp, AppArmor or SELinux.
+    /// If true, containers may not be privileged, have annotations, or loosen seccomp, AppArmor,
+    /// SELinux or the protection of system paths.
     pub forbids_privileged: bool,
     /// The [`HOST_NAMESPACES`] that containers may share.
     pub host_namespaces: Option<Vec<String>>,
@@ -104,8 +105,8 @@ impl DevicePolicy {
         // Without `..`, so that a new field must be considered here.
         #[rustfmt::skip]
         let SecurityContext {
-            privileged, security_opts, cap_add, host_pid, host_ipc, devices, cdi_devices,
-            device_cgroup_rules,
+            privileged, security_opts, cap_add, host_pid, ipc, userns, annotations, devices,
+            cdi_devices, device_cgroup_rules,
             groups: _, read_only: _, cap_drop: _, sysctls: _, ulimits: _, shm_bytes: _, init: _,
             oom_score_adj: _, hostname: _, domainname: _, extra_hosts: _, dns: _, dns_search: _,
             dns_options: _, tmpfs: _,
@@ -119,10 +120,19 @@ impl DevicePolicy {
                 return Err(Rule::Privileged.violation("privileged hooks"));
             }
             if let Some(option) = security_opts.iter().find(|option| loosens_confinement(option)) {
-                return Err(Rule::Privileged.violation(format!("the security option {option}")));
+                return Err(Rule::Privileged.violation(match option {
+                    SecurityOpt::SeccompProfile(_) => "custom seccomp profiles".to_owned(),
+                    _ => format!("the security option {option}"),
+                }));
+            }
+            // Any annotation can select an OCI hook or a plugin, so none is known to be harmless.
+            if let Some(name) = annotations.keys().next() {
+                return Err(Rule::Privileged.violation(format!("the annotation {name}")));
             }
         }
-        let shared = [spec.network == Network::Host, *host_pid, *host_ipc];
+        // `keep-id` maps a user of the host into the container.
+        let shared =
+            [spec.network == Network::Host, *host_pid, *ipc == Ipc::Host, userns.is_some()];
         for (name, is_shared) in HOST_NAMESPACES.into_iter().zip(shared) {
             if is_shared && !self.allows_namespace(name) {
                 return Err(Rule::HostNamespaces.violation(format!("the host's {name} namespace")));
@@ -176,7 +186,9 @@ pub fn is_plain(path: &Path) -> bool {
 fn loosens_confinement(option: &SecurityOpt) -> bool {
     match option {
         SecurityOpt::NoNewPrivileges => false,
-        SecurityOpt::SeccompUnconfined => true,
+        SecurityOpt::SeccompUnconfined
+        | SecurityOpt::SeccompProfile(_)
+        | SecurityOpt::SystemPathsUnconfined => true,
         // Distributions load many profiles that confine nothing.
         SecurityOpt::AppArmor(profile) => profile != "docker-default",
         SecurityOpt::Label(part) => !part.starts_with("level:"),

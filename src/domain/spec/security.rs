@@ -5,7 +5,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
 
+use serde_json::{Value, json};
+
 use super::network::HostAddress;
+use crate::domain::ids::DnsLabel;
 
 /// A container's privileges, namespaces, host names and extra file systems. The fields are
 /// documented in `docs/manifest.md`.
@@ -29,8 +32,12 @@ pub struct SecurityContext {
     pub ulimits: BTreeMap<String, Ulimit>,
     /// If true, the container shares the host's PID namespace.
     pub host_pid: bool,
-    /// If true, the container shares System V IPC, message queues and `/dev/shm` with the host.
-    pub host_ipc: bool,
+    /// The namespace of the container's System V IPC, message queues and `/dev/shm`.
+    pub ipc: Ipc,
+    /// The container's user namespace. `None` leaves it to the engine's configuration.
+    pub userns: Option<UserNamespace>,
+    /// Annotations for the OCI runtime, which may change how it isolates the container.
+    pub annotations: BTreeMap<String, String>,
     /// Size of `/dev/shm` in bytes. `None` uses the engine's default.
     pub shm_bytes: Option<u64>,
     /// If true, a minimal init process runs as PID 1 in the container.
@@ -41,8 +48,8 @@ pub struct SecurityContext {
     pub hostname: Option<String>,
     /// The container's NIS domain name.
     pub domainname: Option<String>,
-    /// Additional entries for the container's `/etc/hosts`.
-    pub extra_hosts: BTreeMap<String, HostAddress>,
+    /// Additional entries for the container's `/etc/hosts`. Each name has at least one address.
+    pub extra_hosts: BTreeMap<String, Vec<HostAddress>>,
     /// The container's DNS servers. An empty list uses the engine's default.
     pub dns: Vec<IpAddr>,
     /// The container's DNS search domains. An empty list uses the engine's default.
@@ -59,6 +66,103 @@ pub struct SecurityContext {
     pub device_cgroup_rules: Vec<DeviceCgroupRule>,
 }
 
+impl SecurityContext {
+    /// Returns the custom seccomp profile. As in Docker, the last seccomp option applies.
+    pub fn seccomp_profile(&self) -> Option<&SeccompProfile> {
+        let mut options = self.security_opts.iter().rev();
+        options.find_map(|option| match option {
+            SecurityOpt::SeccompProfile(profile) => Some(Some(profile)),
+            SecurityOpt::SeccompUnconfined => Some(None),
+            _ => None,
+        })?
+    }
+
+    /// Returns each name and address of `extra_hosts`.
+    pub fn host_entries(&self) -> impl Iterator<Item = (&str, HostAddress)> {
+        let hosts = self.extra_hosts.iter();
+        hosts.flat_map(|(name, all)| all.iter().map(move |address| (name.as_str(), *address)))
+    }
+}
+
+/// A container's IPC namespace.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum Ipc {
+    /// The container has its own namespace.
+    #[default]
+    Private,
+    /// The container has its own namespace, which other workloads may join.
+    Shareable,
+    /// The container shares the host's namespace.
+    Host,
+    /// The container shares the namespace of this workload of the same application.
+    Workload(DnsLabel),
+}
+
+impl Ipc {
+    /// Returns the name of the workload whose IPC namespace the container shares, if any.
+    pub fn owner(&self) -> Option<&DnsLabel> {
+        if let Self::Workload(name) = self { Some(name) } else { None }
+    }
+}
+
+impl fmt::Display for Ipc {
+    /// Formats the value of `spec.ipc`.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Private => Ok(()),
+            Self::Shareable => f.write_str("shareable"),
+            Self::Host => f.write_str("host"),
+            Self::Workload(name) => write!(f, "workload:{name}"),
+        }
+    }
+}
+
+/// A container's user namespace, as in `docker run --userns`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum UserNamespace {
+    /// The container's users are not remapped, even if the engine is configured to remap them.
+    Host,
+    /// Podman maps the user who runs it to the same ID in the container. Holds the mode's whole
+    /// text, which may name other IDs, as in `keep-id:uid=1000,gid=1000`.
+    KeepId(String),
+}
+
+impl UserNamespace {
+    /// Returns the mode in the syntax of manifests and the Docker API.
+    pub fn as_str(&self) -> &str {
+        match self {
+            Self::Host => "host",
+            Self::KeepId(text) => text,
+        }
+    }
+}
+
+/// A seccomp profile in Docker's format.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct SeccompProfile {
+    /// The profile as one line of JSON.
+    pub json: String,
+    /// True if the profile uses one of Docker's extensions of the OCI format. A runtime ignores
+    /// them, and would therefore allow system calls that the profile allows only conditionally.
+    pub has_extensions: bool,
+}
+
+impl SeccompProfile {
+    /// Parses a profile. Returns `None` unless `text` is a JSON object with `defaultAction`.
+    pub fn parse(text: &str) -> Option<Self> {
+        let profile: Value = serde_json::from_str(text).ok()?;
+        profile.get("defaultAction")?.as_str()?;
+        let unset = [json!(null), json!(""), json!([]), json!({})];
+        let sets = |object: &Value, keys: &[&str]| {
+            keys.iter().any(|key| object.get(key).is_some_and(|value| !unset.contains(value)))
+        };
+        let mut rules = profile["syscalls"].as_array().into_iter().flatten();
+        let has_extensions = sets(&profile, &["archMap"])
+            || rules.any(|rule| sets(rule, &["name", "includes", "excludes"]));
+        Some(Self { json: profile.to_string(), has_extensions })
+    }
+}
+
 /// One entry of `securityOpt`, as in `docker run --security-opt`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SecurityOpt {
@@ -66,6 +170,10 @@ pub enum SecurityOpt {
     NoNewPrivileges,
     /// Disables seccomp filtering of system calls.
     SeccompUnconfined,
+    /// Filters system calls with this profile instead of the engine's.
+    SeccompProfile(SeccompProfile),
+    /// The engine neither hides nor write-protects paths below `/proc` and `/sys`.
+    SystemPathsUnconfined,
     /// The name of an AppArmor profile loaded on the host, or `unconfined`.
     AppArmor(String),
     /// One part of the SELinux label, such as `type:spc_t`, or `disable`.
@@ -78,6 +186,8 @@ impl fmt::Display for SecurityOpt {
         match self {
             Self::NoNewPrivileges => f.write_str("no-new-privileges"),
             Self::SeccompUnconfined => f.write_str("seccomp=unconfined"),
+            Self::SeccompProfile(profile) => write!(f, "seccomp={}", profile.json),
+            Self::SystemPathsUnconfined => f.write_str("systempaths=unconfined"),
             Self::AppArmor(profile) => write!(f, "apparmor={profile}"),
             Self::Label(part) => write!(f, "label={part}"),
         }

@@ -556,6 +556,12 @@ impl Spec {
         Arc::make_mut(&mut self.security_context)
     }
 
+    /// Returns the workloads whose network or IPC namespace the container shares, each once.
+    pub fn namespace_owners(&self) -> impl Iterator<Item = &DnsLabel> {
+        let (network, ipc) = (self.network.owner(), self.security_context.ipc.owner());
+        network.into_iter().chain(ipc.filter(|_| ipc != network))
+    }
+
     /// Returns the image to pull for this spec.
     pub fn image_ref(&self) -> Image {
         let platform = self.platform.as_deref().map(Arc::from);

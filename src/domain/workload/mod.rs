@@ -107,7 +107,7 @@ pub struct Workload {
     catalog_gate: Option<Box<CatalogGate>>,
     /// The CPUs assigned to the workload while any workload has dedicated CPUs.
     assigned_cpus: Option<Arc<str>>,
-    /// The last known state of each workload whose network namespace this workload shares.
+    /// The last known state of each workload whose namespace this workload shares.
     namespace_owners: BTreeMap<DnsLabel, namespace_owner::OwnerState>,
     /// The workload's last published status.
     status: Option<Arc<WorkloadStatus>>,

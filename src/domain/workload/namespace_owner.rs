@@ -1,9 +1,11 @@
-//! Tracks whether a container that shares another workload's network namespace still has a network.
+//! Tracks whether the network or IPC namespace that a container shares with another workload is
+//! still in use by that workload.
 //!
-//! The container that owns the namespace (the network owner) gets a new namespace at each start,
-//! and the old one loses its interfaces. A container that shares the namespace is therefore labeled
-//! with the owner's container ID and start time, and is replaced once the owner exits or restarts.
-//! The label survives agent restarts and reboots, and is never compared with the current time.
+//! The container that owns the namespace (the namespace owner) gets a new one at each start, and an
+//! old network namespace loses its interfaces. A container that shares a namespace is therefore
+//! labeled with the owner's container ID and start time, and is replaced once the owner exits or
+//! restarts. The label survives agent restarts and reboots, and is never compared with the current
+//! time.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,19 +16,19 @@ use crate::domain::runtime::container::NamespaceOwner;
 use crate::domain::spec::{Condition, UnmetDependency};
 use crate::domain::workload::{Slot, Workload};
 
-/// The state of a workload, as seen by the workloads that share its network namespace.
+/// The state of a workload, as seen by the workloads that share its namespace.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum OwnerState {
-    /// The network owner's container is about to stop, or has to be inspected first.
+    /// The namespace owner's container is about to stop, or has to be inspected first.
     Unknown,
-    /// The network owner's container is running.
+    /// The namespace owner's container is running.
     Running(NamespaceOwner),
-    /// The network owner is not running. Holds the ID of its container, if it has one.
+    /// The namespace owner is not running. Holds the ID of its container, if it has one.
     Stopped(Option<ContainerId>),
 }
 
 impl Workload {
-    /// Returns this workload's state for the workloads that share its network namespace.
+    /// Returns this workload's state for the workloads that share its namespace.
     pub fn owner_state(&self) -> OwnerState {
         if self.needs_inspect(Slot::Current) || self.is_being_stopped() {
             return OwnerState::Unknown;
@@ -45,19 +47,20 @@ impl Workload {
         }
     }
 
-    /// Returns the workloads whose network namespace one of this workload's containers shares, or
+    /// Returns the workloads whose namespace one of this workload's containers shares, or
     /// will share once it is created.
     pub fn namespace_owner_names(&self) -> BTreeSet<DnsLabel> {
         let record = &self.record;
         let previous = record.previous.iter().map(|previous| &previous.container);
         let containers = record.current.iter().chain(record.next.as_deref()).chain(previous);
         let older = containers.filter_map(|one: &ContainerRecord| one.manifest.as_ref());
-        let declared = older.chain([&record.manifest]).filter_map(|one| one.spec.network.owner());
-        let joined = Slot::IN_USE.into_iter().filter_map(|slot| self.joined_owner(slot));
+        let manifests = older.chain([&record.manifest]);
+        let declared = manifests.flat_map(|one| one.spec.namespace_owners());
+        let joined = Slot::IN_USE.into_iter().flat_map(|slot| self.joined_owners(slot));
         declared.chain(joined.map(|owner| &owner.name)).cloned().collect()
     }
 
-    /// Returns the last known state of the network owner `name`, if this workload has that owner.
+    /// Returns the last known state of the namespace owner `name`, if this workload has that owner.
     pub fn namespace_owner_state(&self, name: &DnsLabel) -> Option<&OwnerState> {
         self.namespace_owners.get(name)
     }
@@ -67,46 +70,44 @@ impl Workload {
         self.namespace_owners = states;
         if self.has_lost_namespace(Slot::Current) {
             // Check the dependency conditions again before the restart, because the workload may
-            // need more than a running network owner, such as a healthy VPN tunnel.
+            // need more than a running namespace owner, such as a healthy VPN tunnel.
             self.dependencies.revoke_admission();
         }
     }
 
-    /// Returns the ID and start time of the container whose network namespace the container in
-    /// `slot` joined.
-    fn joined_owner(&self, slot: Slot) -> Option<&NamespaceOwner> {
-        let owner = self.details(slot)?.labels.as_ref()?.namespace_owner.as_deref()?;
-        // Ignore the label unless the manifest shares a network namespace, because a container can
-        // also inherit the label from an image made with `docker commit`.
-        let is_declared = self.manifest_of(slot).is_none_or(|it| it.spec.network.owner().is_some());
-        is_declared.then_some(owner)
-    }
-
-    /// Returns true if the container in `slot` shares the network namespace of a container that has
-    /// since stopped or restarted.
-    pub fn has_lost_namespace(&self, slot: Slot) -> bool {
-        self.joined_owner(slot).is_some_and(|joined| {
-            match self.namespace_owners.get(&joined.name) {
-                Some(OwnerState::Running(owner)) => owner != joined,
-                Some(OwnerState::Stopped(_)) => true,
-                Some(OwnerState::Unknown) | None => false,
-            }
+    /// Returns the ID and start time of each container whose namespace the one in `slot` joined.
+    fn joined_owners(&self, slot: Slot) -> impl Iterator<Item = &NamespaceOwner> {
+        let labels = self.details(slot).and_then(|details| details.labels.as_ref());
+        // Ignore the label unless the manifest shares a namespace, because a container can also
+        // inherit the label from an image made with `docker commit`.
+        labels.into_iter().flat_map(|labels| labels.namespace_owners.iter()).filter(move |_| {
+            self.manifest_of(slot).is_none_or(|it| it.spec.namespace_owners().next().is_some())
         })
     }
 
-    /// Returns true if this workload's current container shares the network namespace of a
-    /// container that has since been removed or replaced.
+    /// Returns true if the container in `slot` shares a namespace of a container that has since
+    /// stopped or restarted.
+    pub fn has_lost_namespace(&self, slot: Slot) -> bool {
+        self.joined_owners(slot).any(|joined| match self.namespace_owners.get(&joined.name) {
+            Some(OwnerState::Running(owner)) => owner != joined,
+            Some(OwnerState::Stopped(_)) => true,
+            Some(OwnerState::Unknown) | None => false,
+        })
+    }
+
+    /// Returns true if this workload's current container shares a namespace of a container that has
+    /// since been removed or replaced.
     pub fn is_namespace_owner_replaced(&self) -> bool {
-        let Some(joined) = self.joined_owner(Slot::Current) else { return false };
-        match self.namespace_owners.get(&joined.name) {
+        let mut owners = self.joined_owners(Slot::Current);
+        owners.any(|joined| match self.namespace_owners.get(&joined.name) {
             Some(OwnerState::Running(owner)) => owner.container != joined.container,
             Some(OwnerState::Stopped(container)) => container.as_ref() != Some(&joined.container),
             Some(OwnerState::Unknown) | None => false,
-        }
+        })
     }
 
     /// Returns the container ID and start time of the workload `name`, if it is running and this
-    /// workload shares its network namespace.
+    /// workload shares its namespace.
     pub fn running_namespace_owner(&self, name: &DnsLabel) -> Option<&NamespaceOwner> {
         match self.namespace_owners.get(name)? {
             OwnerState::Running(owner) => Some(owner),
@@ -114,20 +115,20 @@ impl Workload {
         }
     }
 
-    /// Returns true if the container in `slot` cannot start yet, because the workload whose network
-    /// namespace it shares is not known to be running.
+    /// Returns true if the container in `slot` cannot start yet, because one of its namespace
+    /// owners is not known to be running.
     pub fn start_awaits_namespace_owner(&self, slot: Slot) -> bool {
-        self.joined_owner(slot).is_some_and(|it| self.running_namespace_owner(&it.name).is_none())
+        self.joined_owners(slot).any(|it| self.running_namespace_owner(&it.name).is_none())
     }
 
-    /// Returns true if this workload's next container cannot be created yet, because the workload
-    /// whose network namespace it will share is not known to be running.
+    /// Returns true if this workload's next container cannot be created yet, because one of its
+    /// namespace owners is not known to be running.
     pub fn create_awaits_namespace_owner(&self) -> bool {
-        let name = self.next_manifest().spec.network.owner();
-        name.is_some_and(|name| self.running_namespace_owner(name).is_none())
+        let manifest = self.next_manifest();
+        manifest.spec.namespace_owners().any(|name| self.running_namespace_owner(name).is_none())
     }
 
-    /// Returns the workload's network owners that are not running, for display in its status.
+    /// Returns the workload's namespace owners that are not running, for display in its status.
     pub fn stopped_namespace_owners(&self) -> Vec<UnmetDependency> {
         let owners = self.namespace_owners.iter();
         let stopped = owners.filter(|(_, state)| matches!(state, OwnerState::Stopped(_)));

@@ -199,9 +199,9 @@ impl Workload {
             let interval = Millis(limits::TRANSITIONAL_STATE_POLL_INTERVAL_MS);
             self.postpone_until(context.now.instant + interval);
         }
-        // Drop the labels to save memory. Keep them if they name the container whose network
-        // namespace this one joined, which `joined_owner` reads.
-        details.labels.take_if(|labels| labels.namespace_owner.is_none());
+        // Drop the labels to save memory. Keep them if they name the containers whose namespaces
+        // this one joined, which `joined_owners` reads.
+        details.labels.take_if(|labels| labels.namespace_owners.is_empty());
         self.set_observation(slot, Observation::Present(Box::new(details)));
         match slot {
             Slot::Current => {

@@ -111,7 +111,7 @@ impl Workload {
         let details = ContainerDetails::new(id.clone(), ContainerState::Created);
         self.set_observation(Slot::Next, Observation::Present(Box::new(details)));
         self.promote_if_created();
-        // If the container shares another container's network namespace, inspect it, because only
+        // If the container shares another container's namespace, inspect it, because only
         // its labels identify which namespace it joined. A scheduled job must learn its image.
         let needs_inspect = !self.namespace_owners.is_empty() || self.cron().is_some();
         if let Some(slot) = self.slot_of(&id).filter(|_| needs_inspect) {

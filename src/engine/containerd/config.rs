@@ -13,7 +13,7 @@ use super::wire::cri::{
 use super::{resources, runtime_spec, security};
 use crate::domain::protocol::NewContainer;
 use crate::domain::spec::{
-    MountOptions, MountSource, Network, Port, Propagation, Protocol, Spec, workload,
+    HostAddress, MountOptions, MountSource, Network, Port, Propagation, Protocol, Spec, workload,
 };
 
 /// The name of the current log file in a container's log directory.
@@ -71,10 +71,12 @@ fn hostname(request: &NewContainer) -> &str {
 fn names(request: &NewContainer) -> Names {
     let networks = request.networks.iter();
     let hosts = request.manifest.spec.security_context.extra_hosts.iter();
+    let join =
+        |all: &[HostAddress]| all.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
     Names {
         hostname: Some(hostname(request).to_owned()),
         networks: networks.map(|network| (network.name.clone(), network.aliases.clone())).collect(),
-        extra_hosts: hosts.map(|(name, address)| (name.clone(), address.to_string())).collect(),
+        extra_hosts: hosts.map(|(name, addresses)| (name.clone(), join(addresses))).collect(),
     }
 }
 
@@ -198,7 +200,7 @@ fn cri_mount(mount: &workload::Mount, inputs: &CreateInputs<'_>) -> Mount {
         // The agent prepares host paths and volumes itself.
         create: _, naming: _, no_copy: _,
         // Rejected on containerd.
-        driver: _, driver_options: _,
+        driver: _, driver_options: _, subpath: _,
     } = options;
     Mount {
         container_path: target.clone(),

@@ -184,7 +184,9 @@ fn unsupported_setting(
     if has_names && settings.visible_root().is_none() {
         return Some("extraHosts and networks require access to containerd's data directory");
     }
-    if spec.network == Network::None && hosts.values().any(|it| *it == HostAddress::Gateway) {
+    if spec.network == Network::None
+        && hosts.values().flatten().any(|it| *it == HostAddress::Gateway)
+    {
         return Some("host-gateway requires a bridge network or the host network");
     }
     let has_command = spec.command.is_some() || !image.command.is_empty();

@@ -26,7 +26,7 @@ pub(super) struct Names {
     pub hostname: Option<String>,
     /// The container's aliases on each of its networks.
     pub networks: BTreeMap<String, Vec<String>>,
-    /// The address, or `host-gateway`, of each name in `spec.extraHosts`.
+    /// The addresses, or `host-gateway`, of each name in `spec.extraHosts`, separated by spaces.
     pub extra_hosts: BTreeMap<String, String>,
 }
 
@@ -56,9 +56,12 @@ pub(super) fn entries(
     let Names { hostname, networks, extra_hosts } = &pod.names;
     // Reverse lookups use the first line of an address, and `host-gateway` can be 127.0.0.1.
     let mut text = format!("127.0.0.1 localhost{MARKER}");
-    for (name, address) in extra_hosts {
-        let address = if address == HOST_GATEWAY { &gateway()?.to_string() } else { address };
-        text.push_str(&format!("{address} {name}{MARKER}"));
+    for (name, addresses) in extra_hosts {
+        for address in addresses.split(' ') {
+            let gateway = (address == HOST_GATEWAY).then(&gateway).transpose()?;
+            let address = gateway.map_or_else(|| address.to_owned(), |ip| ip.to_string());
+            text.push_str(&format!("{address} {name}{MARKER}"));
+        }
     }
     for peer in pods {
         let Some(address) = peer.address else { continue };

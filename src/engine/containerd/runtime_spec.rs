@@ -45,6 +45,14 @@ pub(super) fn build_patch(spec: &Spec, hostname: &str) -> Option<String> {
     if !security.sysctls.is_empty() {
         linux.insert("sysctl".into(), json!(security.sysctls));
     }
+    if let Some(profile) = security.seccomp_profile() {
+        // If the profile were not JSON, the runtime would refuse its text and not start unconfined.
+        let parsed = serde_json::from_str(&profile.json);
+        linux.insert("seccomp".into(), parsed.unwrap_or_else(|_| json!(profile.json)));
+    }
+    if !security.annotations.is_empty() {
+        patch.insert("annotations".into(), json!(security.annotations));
+    }
     let mut resources = Map::new();
     if let Some(pids) = spec.resources.pids {
         resources.insert("pids".into(), json!({"limit": pids}));
@@ -167,6 +175,8 @@ fn merge(full_spec: &mut Value, patch: Value) {
                 merge(full_spec.entry(name).or_insert(Value::Null), value);
             }
         }
+        // Skip an array that an earlier start has added, because its items may have no merge key.
+        (full_spec, patch) if *full_spec == patch => {}
         (Value::Array(full_spec), Value::Array(patch)) => {
             for item in patch {
                 match full_spec.iter_mut().find(|other| merge_key(other) == merge_key(&item)) {
@@ -256,6 +266,13 @@ mod tests {
             json!({"type": "uts"}),
         ];
         assert_eq!(result["linux"]["namespaces"], json!(namespaces));
+    }
+
+    #[test]
+    fn seccomp_profile_survives_a_second_patch() {
+        let rules = json!([{"names": ["a"]}, {"names": ["b"]}]);
+        let patch = json!({"linux": {"seccomp": {"syscalls": rules}}});
+        assert_eq!(patched(patch.clone(), &patch.to_string()), Some(patch));
     }
 
     #[test]

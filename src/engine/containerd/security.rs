@@ -5,7 +5,7 @@ use super::wire::cri::{
     Capability, Device, DnsConfig, LinuxContainerSecurityContext, LinuxSandboxSecurityContext,
     NamespaceOption, SecurityProfile, namespace, profile,
 };
-use crate::domain::spec::{self, Network, SecurityContext, SecurityOpt, Spec};
+use crate::domain::spec::{self, Ipc, Network, SecurityContext, SecurityOpt, Spec};
 
 /// Kernel paths that are hidden from containers because they expose information about the host or
 /// can damage it. The CRI requires the client to list them; these are Docker's defaults.
@@ -49,19 +49,26 @@ pub(super) fn container_security_context(
     let SecurityContext {
         groups, privileged, read_only, cap_add, cap_drop, security_opts,
         // Other parts of the CRI configuration take these.
-        host_pid: _, host_ipc: _, oom_score_adj: _, hostname: _, dns: _, dns_search: _,
+        host_pid: _, ipc: _, oom_score_adj: _, hostname: _, dns: _, dns_search: _,
         dns_options: _, devices: _, cdi_devices: _,
         // The CRI has no field for these. See `runtime_spec::build_patch`.
-        sysctls: _, ulimits: _, shm_bytes: _, tmpfs: _, device_cgroup_rules: _,
+        sysctls: _, ulimits: _, shm_bytes: _, tmpfs: _, device_cgroup_rules: _, annotations: _,
+        // Containers always have the host's user namespace.
+        userns: _,
         // The adapter writes these to the hosts file.
         extra_hosts: _,
         // Rejected on containerd.
         init: _, domainname: _,
     } = &*spec.security_context;
     let has = |option: &SecurityOpt| security_opts.contains(option);
-    let is_unconfined = has(&SecurityOpt::SeccompUnconfined);
+    // A custom profile is added by `runtime_spec::build_patch`.
+    let is_unconfined =
+        has(&SecurityOpt::SeccompUnconfined) || spec.security_context.seccomp_profile().is_some();
     let seccomp = if is_unconfined { profile::UNCONFINED } else { profile::RUNTIME_DEFAULT };
-    let to_strings = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect();
+    let protected = |paths: &[&str]| match has(&SecurityOpt::SystemPathsUnconfined) {
+        true => Vec::new(),
+        false => paths.iter().map(|&path| path.to_owned()).collect(),
+    };
     LinuxContainerSecurityContext {
         capabilities: Some(Capability {
             add_capabilities: cap_add.clone(),
@@ -77,8 +84,8 @@ pub(super) fn container_security_context(
         // containerd.
         supplemental_groups: groups.iter().filter_map(|id| id.parse().ok()).collect(),
         no_new_privs: has(&SecurityOpt::NoNewPrivileges),
-        masked_paths: to_strings(MASKED_PATHS),
-        readonly_paths: to_strings(READ_ONLY_PATHS),
+        masked_paths: protected(MASKED_PATHS),
+        readonly_paths: protected(READ_ONLY_PATHS),
         // Request the default seccomp profile explicitly. Without one, containerd allows every
         // system call, unlike Docker.
         seccomp: has_seccomp.then(|| builtin_profile(seccomp)),
@@ -95,7 +102,7 @@ fn namespaces(spec: &Spec) -> NamespaceOption {
         // namespace when its OCI spec is patched before the start.
         network: mode(matches!(spec.network, Network::Host | Network::None), namespace::POD),
         pid: mode(security.host_pid, namespace::CONTAINER),
-        ipc: mode(security.host_ipc, namespace::POD),
+        ipc: mode(security.ipc == Ipc::Host, namespace::POD),
     }
 }
 

@@ -205,8 +205,8 @@ impl Docker {
         new: &NewContainer,
         body: &mut Value,
     ) -> EngineResult<()> {
-        let hosts = &new.manifest.spec.security_context.extra_hosts;
-        if !hosts.values().any(|address| *address == HostAddress::Gateway) {
+        let security = &new.manifest.spec.security_context;
+        if !security.host_entries().any(|(_, address)| address == HostAddress::Gateway) {
             return Ok(());
         }
         let mut gateway = (new.manifest.spec.network == Network::Host).then(|| "127.0.0.1".into());
@@ -223,7 +223,7 @@ impl Docker {
             );
             EngineError::new(InvalidSpec, "create container", new.name.as_str(), message)
         })?;
-        let entries = hosts.iter().map(|(name, address)| match address {
+        let entries = security.host_entries().map(|(name, address)| match address {
             HostAddress::Ip(address) => format!("{name}:{address}"),
             HostAddress::Gateway => format!("{name}:{gateway}"),
         });

@@ -7,10 +7,11 @@ use serde_json::{Value, json};
 use super::resources::Limits;
 use super::wire::HostPort;
 use super::{health, mounts, security};
+use crate::domain::ids::DnsLabel;
 use crate::domain::protocol::{AppNetwork, NewContainer};
 use crate::domain::runtime::container::{NamespaceOwner, label};
 use crate::domain::spec::{
-    HealthCheck, LogSpec, Network, Port, Protocol, Spec, StaticAddresses, StopSpec,
+    HealthCheck, Ipc, LogSpec, Network, Port, Protocol, Spec, StaticAddresses, StopSpec,
 };
 
 /// Returns the body of `POST /containers/create`. Null fields are omitted when it is sent.
@@ -45,6 +46,7 @@ pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck
     host_config["PortBindings"] = json!(port_bindings(ports));
     mounts::add_to_host_config(&mut host_config, mounts, new);
     host_config["NetworkMode"] = network_mode(new, network).into();
+    host_config["IpcMode"] = json!(ipc_mode(new, &security_context.ipc));
     // Disable the engine's restart policy, because bargee restarts containers itself.
     host_config["RestartPolicy"] = json!({"Name": "no"});
     host_config["LogConfig"] = log_config(log);
@@ -78,12 +80,25 @@ pub(super) fn request_body(new: &NewContainer, health_check: Option<&HealthCheck
     })
 }
 
+/// Returns the mode with which `new` joins a namespace of the workload `owner`.
+fn container_mode(new: &NewContainer, owner: Option<&DnsLabel>) -> Option<String> {
+    let owners = NamespaceOwner::from_label(new.labels.get(label::NAMESPACE_OWNERS)?);
+    let found = owners.iter().find(|it| Some(&it.name) == owner)?;
+    Some(format!("container:{}", found.container.as_str()))
+}
+
+fn ipc_mode(new: &NewContainer, ipc: &Ipc) -> Option<String> {
+    match ipc {
+        Ipc::Private => None,
+        Ipc::Shareable | Ipc::Host => Some(ipc.to_string()),
+        Ipc::Workload(owner) => container_mode(new, Some(owner)),
+    }
+}
+
 fn network_mode(new: &NewContainer, network: &Network) -> String {
-    let owner =
-        new.labels.get(label::NAMESPACE_OWNERS).and_then(|it| NamespaceOwner::from_label(it));
-    match (new.networks.first(), owner, network) {
+    match (new.networks.first(), container_mode(new, network.owner()), network) {
         (Some(network), ..) => network.name.clone(),
-        (None, Some(owner), _) => format!("container:{}", owner.container.as_str()),
+        (None, Some(mode), _) => mode,
         (None, None, Network::None | Network::Workload(_)) => "none".to_owned(),
         (None, None, _) => "host".to_owned(),
     }

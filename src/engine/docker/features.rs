@@ -47,6 +47,34 @@ const FEATURES: &[Feature] = &[
         release: "Podman 4.4",
         is_used: |spec| !spec.security_context.device_cgroup_rules.is_empty(),
     },
+    Feature {
+        field: "annotations",
+        flavor: Flavor::Docker,
+        since: ApiVersion::new(1, 43),
+        release: "Docker 24",
+        is_used: |spec| !spec.security_context.annotations.is_empty(),
+    },
+    Feature {
+        field: "annotations",
+        flavor: Flavor::Podman,
+        since: ApiVersion::new(5, 1),
+        release: "Podman 5.1",
+        is_used: |spec| !spec.security_context.annotations.is_empty(),
+    },
+    Feature {
+        field: "a volume's subpath",
+        flavor: Flavor::Docker,
+        since: ApiVersion::new(1, 45),
+        release: "Docker 26",
+        is_used: |spec| spec.mounts.iter().any(|mount| mount.options.subpath.is_some()),
+    },
+    Feature {
+        field: "a volume's subpath",
+        flavor: Flavor::Podman,
+        since: ApiVersion::new(5, 4),
+        release: "Podman 5.4",
+        is_used: |spec| spec.mounts.iter().any(|mount| mount.options.subpath.is_some()),
+    },
 ];
 
 impl Docker {

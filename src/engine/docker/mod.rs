@@ -85,6 +85,8 @@ pub struct Docker {
     leases: Leases,
     /// Empty on Docker, which gives a container the lowest free address.
     last_addresses: LastAddresses,
+    /// The agent's data directory. Empty on Docker, which needs no files from the agent.
+    agent_dir: PathBuf,
     legacy_volumes: LegacyVolumes,
     events: Mutex<EventSlot>,
     cancel_set: CancelSet,
@@ -104,6 +106,7 @@ impl Docker {
             networks: Networks::default(),
             leases: Leases::default(),
             last_addresses: LastAddresses::default(),
+            agent_dir: PathBuf::new(),
             legacy_volumes: LegacyVolumes::default(),
             events: Mutex::default(),
             cancel_set: CancelSet::default(),
@@ -116,7 +119,11 @@ impl Docker {
     /// Creates a client for Podman that keeps the workloads' addresses in `data_dir`.
     pub(super) fn podman(socket: &Path, data_dir: &Path, timeouts: Timeouts) -> Self {
         let last_addresses = LastAddresses::load(data_dir.join("addresses.json"));
-        Self { last_addresses, ..Self::new(Flavor::Podman, socket, timeouts) }
+        Self {
+            last_addresses,
+            agent_dir: data_dir.to_owned(),
+            ..Self::new(Flavor::Podman, socket, timeouts)
+        }
     }
 
     pub(super) fn kind(&self) -> EngineKind {
@@ -289,7 +296,10 @@ impl Docker {
         if let Some(streams) = new.attach {
             attach::add_to_create_request(&mut body, streams);
         }
+        let mut _profile_file = None;
         if is_podman {
+            _profile_file = podman::security::set_options(&mut body, new, &self.agent_dir)?;
+            podman::encode_subpaths(&mut body);
             let ports = ports::without_wildcards(&new.manifest.spec.ports);
             body["HostConfig"]["PortBindings"] = serde_json::json!(create::port_bindings(&ports));
             podman::encode_empty_entrypoint(&mut body);

@@ -27,7 +27,9 @@ pub(super) fn add_to_host_config(config: &mut Value, all: &[Mount], new: &NewCon
         // Use `Binds` for a mount with `create`, so that the engine creates the host path even
         // where the agent has no write permission. `Binds` cannot express a path with a colon.
         let has_colon = source.contains(':') || mount.target.contains(':');
-        if mount.options.needs_colon_syntax() || mount.options.create && !has_colon {
+        let prefers_binds =
+            mount.options.needs_colon_syntax() || mount.options.create && !has_colon;
+        if prefers_binds && mount.options.subpath.is_none() {
             binds.push(binds_entry(&source, mount));
         } else {
             mounts.push(mounts_entry(&source, mount, new));
@@ -46,6 +48,8 @@ fn binds_entry(source: &str, mount: &Mount) -> String {
         selinux, propagation, no_copy,
         // `Binds` always creates a missing host path, and the name is part of `source`.
         create: _, naming: _,
+        // Only `Mounts` has this option.
+        subpath: _,
         // See `create_driver_volumes`.
         driver: _, driver_options: _,
     } = options;
@@ -68,6 +72,10 @@ fn mounts_entry(source: &str, mount: &Mount, new: &NewContainer) -> Value {
             "VolumeOptions": {"Labels": shared_resource_labels(&new.labels)},
         }),
     };
+    if let Some(subpath) = &mount.options.subpath {
+        entry["VolumeOptions"]["Subpath"] = json!(subpath);
+        entry["VolumeOptions"]["NoCopy"] = json!(mount.options.no_copy);
+    }
     entry["Target"] = json!(mount.target);
     entry["ReadOnly"] = json!(mount.read_only);
     entry

@@ -3,15 +3,19 @@
 
 use serde_json::{Value, json};
 
-use crate::domain::spec::{Device, SecurityContext, Tmpfs, Ulimit};
+use crate::domain::spec::{Device, SecurityContext, SecurityOpt, Tmpfs, Ulimit, UserNamespace};
 
 /// Returns the security, namespace and device fields of Docker's `HostConfig` that are set.
 pub(super) fn host_config_fields(security: &SecurityContext) -> Vec<(&'static str, Value)> {
     #[rustfmt::skip]
     let SecurityContext {
         groups, privileged, read_only, cap_add, cap_drop, security_opts, sysctls, ulimits, host_pid,
-        host_ipc, shm_bytes, init, oom_score_adj, extra_hosts, dns, dns_search, dns_options, tmpfs,
+        userns, annotations, shm_bytes, init, oom_score_adj, dns, dns_search, dns_options, tmpfs,
         devices, cdi_devices, device_cgroup_rules,
+        // Read through `host_entries`.
+        extra_hosts: _,
+        // The caller knows the container that owns a shared namespace.
+        ipc: _,
         // These are not part of `HostConfig`.
         hostname: _, domainname: _,
     } = security;
@@ -21,20 +25,24 @@ pub(super) fn host_config_fields(security: &SecurityContext) -> Vec<(&'static st
         let (soft, hard) = (limit(soft), limit(hard));
         json!({"Name": name, "Soft": soft, "Hard": hard})
     });
-    let extra_hosts = extra_hosts.iter().map(|(name, ip)| format!("{name}:{ip}"));
+    let extra_hosts = security.host_entries().map(|(name, ip)| format!("{name}:{ip}"));
     let tmpfs = tmpfs.iter().map(|mount| (mount.target.as_str(), tmpfs_options(mount)));
     let cdi_request = json!([{"Driver": "cdi", "DeviceIDs": cdi_devices}]);
+    // `systempaths` is an option of Docker's CLI, and not of its API.
+    let (unmask, options): (Vec<_>, Vec<_>) =
+        security_opts.iter().partition(|option| **option == SecurityOpt::SystemPathsUnconfined);
     let mut fields = vec![
         ("GroupAdd", json!(groups)),
         ("Privileged", json!(privileged)),
         ("ReadonlyRootfs", json!(read_only)),
         ("CapAdd", json!(cap_add)),
         ("CapDrop", json!(cap_drop)),
-        ("SecurityOpt", security_opts.iter().map(ToString::to_string).collect()),
+        ("SecurityOpt", options.iter().map(ToString::to_string).collect()),
         ("Sysctls", json!(sysctls)),
         ("Ulimits", ulimits.collect()),
         ("PidMode", json!(host_pid.then_some("host"))),
-        ("IpcMode", json!(host_ipc.then_some("host"))),
+        ("UsernsMode", json!(userns.as_ref().map(UserNamespace::as_str))),
+        ("Annotations", json!(annotations)),
         ("ShmSize", json!(shm_bytes)),
         ("Init", json!(init)),
         ("OomScoreAdj", json!(oom_score_adj)),
@@ -49,6 +57,9 @@ pub(super) fn host_config_fields(security: &SecurityContext) -> Vec<(&'static st
     ];
     let unset = [json!(null), json!(false), json!(0), json!([]), json!({})];
     fields.retain(|(_, value)| !unset.contains(value));
+    if !unmask.is_empty() {
+        fields.extend([("MaskedPaths", json!([])), ("ReadonlyPaths", json!([]))]);
+    }
     fields
 }
 

@@ -121,13 +121,13 @@ impl<'a> Conventions<'a> {
 
     /// Adds the reserved names that lead to the host, unless the microservice defines them itself.
     /// From the host's network, the router and NATS are reached through their published ports.
-    fn add_hosts(&self, hosts: &mut BTreeMap<String, HostAddress>, is_on_host: bool) {
+    fn add_hosts(&self, hosts: &mut BTreeMap<String, Vec<HostAddress>>, is_on_host: bool) {
         let loopback = HostAddress::Ip(Ipv4Addr::LOCALHOST.into());
         let address = if is_on_host { loopback } else { HostAddress::Gateway };
         let roles = ROLE_NAMES.iter().filter(|it| is_on_host || self.host_roles.contains(&it.1));
         for name in roles.map(|(name, _)| *name).chain(AGENT_NAMES) {
             if !hosts.keys().any(|own| own.eq_ignore_ascii_case(name)) {
-                hosts.insert(name.to_owned(), address);
+                hosts.insert(name.to_owned(), vec![address]);
             }
         }
     }

@@ -60,7 +60,7 @@ pub fn env(field: &Field, format: Format) -> Option<Node> {
     Some(mapping(field, variables))
 }
 
-/// Translates `extraHosts`. A workload has one address per host name, so a second one is an error.
+/// Translates `extraHosts`. A second address for the same host name is an error.
 pub fn extra_hosts(field: &Field, format: Format) -> Option<Node> {
     let mut addresses = BTreeMap::new();
     let hosts = each(field, |item| {

@@ -33,6 +33,7 @@ fn cell(field: &str, engine: EngineKind) -> String {
     let describe = |support| match support {
         Support::Native => "native",
         Support::Emulated => "by the agent",
+        Support::Ignored => "ignored with a warning",
         Support::Unsupported => "refused",
     };
     let rows = || TABLE.iter().filter(|row| row.field == field);

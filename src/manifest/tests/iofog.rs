@@ -233,8 +233,8 @@ fn only_the_router_and_nats_get_reserved_aliases() {
 #[test]
 fn reserved_names_lead_to_the_host_if_either_side_is_on_its_network() {
     let hosts = |fields: Value, other: Value| {
-        let hosts = complete(&fields, &other).spec.security_context.extra_hosts.clone();
-        let entries = hosts.iter().map(|(name, address)| format!("{name}={address}"));
+        let hosts = complete(&fields, &other).spec.security_context.clone();
+        let entries = hosts.host_entries().map(|(name, address)| format!("{name}={address}"));
         entries.collect::<Vec<_>>().join(" ").replace(".default.svc.bridge.local", "")
     };
     assert_eq!(

@@ -35,6 +35,16 @@ const ALL: &[&str] = &[
     "ulimits: {nofile: {soft: 1024, hard: 4096}}",
     "pid: host",
     "ipc: host",
+    "ipc: shareable",
+    "ipc: workload:db",
+    "userns: host",
+    "userns: 'keep-id:uid=1,gid=2'",
+    "annotations: {com.example/tier: front}",
+    "extraHosts: {plc1: [10.20.0.11, '::1']}",
+    "securityOpt: [systempaths=unconfined]",
+    r#"securityOpt: ['seccomp={ "defaultAction": "SCMP_ACT_LOG" }']"#,
+    "volumes: ['a:/a']",
+    "volumes: [{source: a, target: /a, subpath: ./b/}]",
     "shmSize: 64Mi",
     "init: true",
     "oomScoreAdj: -500",
@@ -166,8 +176,8 @@ fn parses_security_fields() {
 #[test]
 fn validates_privileges() {
     let capability = "must be a capability such as NET_ADMIN, or ALL, found";
-    let option = "must be no-new-privileges, seccomp=unconfined, apparmor=<profile> or \
-                  label=<part>, found";
+    let option = "must be no-new-privileges, seccomp=unconfined, seccomp=<JSON>, \
+                  systempaths=unconfined, apparmor=<profile> or label=<part>, found";
     assert_each_rejected(&[
         ("  privileged: yes\n", "7: spec.privileged: must be true or false, found \"yes\""),
         (
@@ -193,7 +203,8 @@ fn validates_privileges() {
         ("  securityOpt: [x]\n", &format!("7: spec.securityOpt[0]: {option} \"x\"")),
         (
             "  securityOpt: [seccomp=/a.json]\n",
-            &format!("7: spec.securityOpt[0]: {option} \"seccomp=/a.json\""),
+            "7: spec.securityOpt[0]: seccomp must be unconfined, or a profile in JSON that has \
+             defaultAction; only a Compose file can name a profile's file",
         ),
         (
             "  securityOpt: [apparmor=]\n",
@@ -467,6 +478,29 @@ fn secret_digest_affects_spec_hash_but_is_not_rendered() {
     assert_eq!(rendered, *manifest.json);
 }
 
+#[test]
+fn rejects_settings_that_leave_a_volume_or_would_be_misapplied() {
+    let subpath = |path: &str| format!("volumes: [{{source: a, target: /a, subpath: {path}}}]");
+    let rows: [(&str, &str); 12] = [
+        (&subpath("/etc"), "volumes[0].subpath"),
+        (&subpath("b/../.."), "volumes[0].subpath"),
+        (&subpath("b, selinux: z"), "volumes[0]"),
+        (&(subpath("b") + "\n  update: {snapshot: [/a]}"), "update.snapshot"),
+        ("volumes: [{source: /a, target: /a, subpath: b}]", "volumes[0]"),
+        ("securityOpt: ['seccomp={}']", "securityOpt[0]"),
+        ("extraHosts: {a: []}", "extraHosts.a"),
+        ("userns: 'keep-id:uidmapping=0'", "userns"),
+        ("userns: keep-id\n  configs: [{target: /a, content: b, uid: 1}]", "configs"),
+        ("ipc: workload:db\n  shmSize: 1Mi", "shmSize"),
+        ("ipc: workload:db\n  sysctls: {kernel.sem: 1}", "sysctls"),
+        ("ipc: workload:db\n  dependsOn: {db: succeeded}", "dependsOn"),
+    ];
+    for (lines, field) in rows {
+        let files = [("f.yaml".to_owned(), workload(&format!("  {lines}\n")))];
+        assert_eq!(parse(&files, None).unwrap_err()[0].field, format!("spec.{field}"), "{lines}");
+    }
+}
+
 /// A sample spec for each manifest field or value that some engine does not support, as `(field,
 /// values, spec lines)`.
 const SAMPLES: &[(&str, &str, &str)] = &[
@@ -485,6 +519,19 @@ const SAMPLES: &[(&str, &str, &str)] = &[
         "a volume driver option",
         "volumes: [{source: a, target: /b, driverOptions: {a: b}}]",
     ),
+    ("spec.volumes[].subpath", "", "volumes: [{source: a, target: /b, subpath: c}]"),
+    (
+        "spec.volumes[].subpath",
+        "a subpath with noCopy",
+        "volumes: [{source: a, target: /b, subpath: c, noCopy: true}]",
+    ),
+    (
+        "spec.securityOpt",
+        "a seccomp profile with archMap, name, includes or excludes",
+        r#"securityOpt: ['seccomp={"defaultAction":"","syscalls":[{"includes":{"caps":["A"]}}]}']"#,
+    ),
+    ("spec.ipc", "the namespace of another workload", "ipc: workload:db"),
+    ("spec.userns", "keep-id", "userns: keep-id"),
     ("spec.tmpfs", "the option uid or gid", "tmpfs: ['/a:gid=1']"),
     ("spec.devices", "a target with a colon", "devices: [{source: '/dev/a:b'}]"),
     ("spec.network", "an external network", "network: lan"),

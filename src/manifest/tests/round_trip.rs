@@ -166,7 +166,7 @@ fn security_context() -> impl Strategy<Value = SecurityContext> {
     let sysctls =
         proptest::collection::btree_map(sysctl.prop_map(str::to_owned), "[0-9a-z ]{1,9}", 0..3);
     let address = any::<std::net::IpAddr>().prop_map(crate::domain::spec::HostAddress::Ip);
-    let hosts = proptest::collection::btree_map(host(), address, 0..3);
+    let hosts = proptest::collection::btree_map(host(), address.prop_map(|one| vec![one]), 0..3);
     let dns = proptest::collection::btree_set(any::<std::net::IpAddr>(), 0..3);
     let names = (proptest::option::of(host()), hosts, dns);
     let namespaces = (any::<bool>(), proptest::option::of(1..=u64::MAX >> 1), any::<bool>());

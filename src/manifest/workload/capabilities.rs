@@ -1,6 +1,6 @@
 //! Parses a container's privileges: groups, capabilities and security options.
 
-use crate::domain::spec::SecurityOpt;
+use crate::domain::spec::{SeccompProfile, SecurityOpt};
 use crate::manifest::strings::is_single_word;
 use crate::util::text::must_be;
 use crate::yaml::field::Field;
@@ -109,8 +109,10 @@ fn capability(text: &str) -> Result<String, String> {
     Err(must_be("a capability such as NET_ADMIN, or ALL", text) + &hint)
 }
 
-const SECURITY_OPT: &str =
-    "no-new-privileges, seccomp=unconfined, apparmor=<profile> or label=<part>";
+const SECURITY_OPT: &str = "no-new-privileges, seccomp=unconfined, seccomp=<JSON>, \
+    systempaths=unconfined, apparmor=<profile> or label=<part>";
+const SECCOMP_PROFILE: &str = "seccomp must be unconfined, or a profile in JSON that has \
+    defaultAction; only a Compose file can name a profile's file";
 
 /// Parses `spec.securityOpt`.
 pub fn security_opts(field: &Field) -> Option<Vec<SecurityOpt>> {
@@ -127,6 +129,10 @@ fn security_opt(text: &str) -> Result<Option<SecurityOpt>, String> {
         ("no-new-privileges", "" | "true") => Some(SecurityOpt::NoNewPrivileges),
         ("no-new-privileges", "false") => None,
         ("seccomp", "unconfined") => Some(SecurityOpt::SeccompUnconfined),
+        ("seccomp", json) => {
+            Some(SecurityOpt::SeccompProfile(SeccompProfile::parse(json).ok_or(SECCOMP_PROFILE)?))
+        }
+        ("systempaths", "unconfined") => Some(SecurityOpt::SystemPathsUnconfined),
         ("apparmor", profile) => Some(SecurityOpt::AppArmor(name(profile)?)),
         ("label", part) => Some(SecurityOpt::Label(name(part)?)),
         _ => return Err(invalid()),

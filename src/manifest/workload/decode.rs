@@ -283,7 +283,7 @@ fn spec(field: &Field, context: &mut ParseContext) -> Option<(Spec, ClusterField
         image: image?,
         restart: restart?,
     };
-    let spec = networks::depend_on_owner(&members, members.if_valid(spec)?, context)?;
+    let spec = networks::depend_on_owners(&members, members.if_valid(spec)?, context)?;
     security::check_conflicts(&members, &spec).and(catalog::check_overlaps(&members, &spec))?;
     placement::check_reschedule_after(field, &cluster_fields, &spec)?;
     volumes::check_snapshot_paths(field, &spec)?;

@@ -30,16 +30,28 @@ pub fn hostname(field: &Field) -> Option<String> {
 }
 
 /// Parses `spec.extraHosts`, the additional entries for `/etc/hosts`.
-pub fn extra_hosts(field: &Field) -> Option<BTreeMap<String, HostAddress>> {
+pub fn extra_hosts(field: &Field) -> Option<BTreeMap<String, Vec<HostAddress>>> {
     let expected = "a mapping such as {plc1: 10.20.0.11}";
     let name_error = |name: &str| {
         let message =
             "the key is not a valid host name; use only letters, digits, '-', '_' and '.'";
         (name.len() > MANIFEST_NAME_BYTES || !is_host_name(name)).then(|| message.to_owned())
     };
-    field.map_of(expected, name_error, |value| {
-        value.parse_opt("an IP address or host-gateway", |text| text.parse().ok())
-    })
+    field.map_of(expected, name_error, host_addresses)
+}
+
+/// Parses the address, or the list of addresses, of one name in `spec.extraHosts`.
+fn host_addresses(field: &Field) -> Option<Vec<HostAddress>> {
+    let expected = "an IP address or host-gateway";
+    let parse = |text: &str| text.parse().map_err(|_| must_be(expected, text));
+    if !field.is_list() {
+        return Some(vec![field.parse(expected, parse)?]);
+    }
+    let addresses = list(field, ("a list of addresses", expected), parse)?;
+    if addresses.is_empty() {
+        return field.reject("the host name needs at least one address");
+    }
+    Some(addresses)
 }
 
 /// Parses `spec.dns`, the list of DNS servers.

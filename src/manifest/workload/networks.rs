@@ -20,8 +20,8 @@ use crate::util::text::{must_be, quoted};
 use crate::yaml::Value;
 use crate::yaml::field::{Field, Members};
 
-/// The prefix of a `spec.network` value that names another workload.
-const WORKLOAD_PREFIX: &str = "workload:";
+/// The prefix of a `spec.network` or `spec.ipc` value that names another workload.
+pub const WORKLOAD_PREFIX: &str = "workload:";
 /// The keys of a `spec.networks` entry that apply only when the agent creates the network.
 const OPTION_KEYS: [&str; 5] = ["driver", "driverOptions", "internal", "ipv6", "subnets"];
 /// The `spec` fields that a workload cannot set if it shares another workload's network namespace.
@@ -217,38 +217,46 @@ fn subnet(field: &Field) -> Option<Subnet> {
     members.get(outside)?.reject(format_args!("{outside} must be within the subnet {subnet}"))
 }
 
-/// If a workload shares another's network (`network: workload:NAME`), adds a dependency on that
-/// workload and rejects fields such as `ports`, which must be set there. Otherwise returns `spec`
-/// unchanged.
-pub fn depend_on_owner(members: &Members, mut spec: Spec, context: &ParseContext) -> Option<Spec> {
-    let Some(name) = spec.network.owner().cloned() else { return Some(spec) };
-    let misplaced: Vec<_> = OWNER_KEYS.into_iter().filter_map(|key| members.get(key)).collect();
-    for field in &misplaced {
-        field.report(format_args!(
-            "this workload shares the network of {name}; set the field on {name} instead"
-        ));
+/// Adds a dependency on each workload whose namespace this one shares (`workload:NAME`). With a
+/// shared network, rejects fields such as `ports`, which must be set on its owner.
+pub fn depend_on_owners(members: &Members, mut spec: Spec, context: &ParseContext) -> Option<Spec> {
+    let mut is_valid = true;
+    if let Some(name) = spec.network.owner() {
+        for field in OWNER_KEYS.into_iter().filter_map(|key| members.get(key)) {
+            field.report(format_args!(
+                "this workload shares the network of {name}; set the field on {name} instead"
+            ));
+            is_valid = false;
+        }
     }
-    let key = WorkloadKey { application: context.application()?, name: name.clone() };
-    // The agent already restarts this workload whenever the workload that owns the network
-    // namespace restarts, so the dependency can ignore updates.
-    let implied =
-        Dependency { condition: Condition::Running, on_update: OnUpdate::Ignore, required: true };
-    let dependency = spec.depends_on.entry(key).or_insert(implied);
-    dependency.required = true;
-    if matches!(dependency.condition, Condition::Succeeded | Condition::Failed) {
-        return members.get("dependsOn")?.reject(format_args!(
-            "{name} must be running, because this workload shares its network"
-        ));
+    let owners: Vec<DnsLabel> = spec.namespace_owners().cloned().collect();
+    for name in owners {
+        let shared = if spec.network.owner() == Some(&name) { "network" } else { "IPC namespace" };
+        let key = WorkloadKey { application: context.application()?, name: name.clone() };
+        // The agent already restarts this workload whenever the workload that owns the namespace
+        // restarts, so the dependency can ignore updates.
+        let implied = Dependency {
+            condition: Condition::Running,
+            on_update: OnUpdate::Ignore,
+            required: true,
+        };
+        let dependency = spec.depends_on.entry(key).or_insert(implied);
+        dependency.required = true;
+        if matches!(dependency.condition, Condition::Succeeded | Condition::Failed) {
+            return members.get("dependsOn")?.reject(format_args!(
+                "{name} must be running, because this workload shares its {shared}"
+            ));
+        }
+        if dependency.condition != Condition::Healthy {
+            dependency.condition = Condition::Running;
+        }
+        if spec.depends_on.len() > MAX_DEPENDENCIES {
+            return members.get("dependsOn")?.reject(format_args!(
+                "at most {MAX_DEPENDENCIES} dependencies are allowed, including {name}"
+            ));
+        }
     }
-    if dependency.condition != Condition::Healthy {
-        dependency.condition = Condition::Running;
-    }
-    if spec.depends_on.len() > MAX_DEPENDENCIES {
-        return members.get("dependsOn")?.reject(format_args!(
-            "at most {MAX_DEPENDENCIES} dependencies are allowed, including {name}"
-        ));
-    }
-    misplaced.is_empty().then_some(spec)
+    is_valid.then_some(spec)
 }
 
 /// Renders `spec.network`. Returns `None` if the workload has `spec.networks` instead.

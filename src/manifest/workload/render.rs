@@ -12,8 +12,9 @@ use super::{
 };
 use crate::domain::ids::WorkloadKey;
 use crate::domain::spec::{
-    Check, ComposeService, EnvFile, HealthCheck, ItemKind, LogSpec, Reservations, Resources,
+    Check, ComposeService, EnvFile, HealthCheck, Ipc, ItemKind, LogSpec, Reservations, Resources,
     RestartSpec, SecretRef, SecurityContext, Spec, StopSpec, StringMap, Ulimit, UpdateSpec,
+    UserNamespace,
 };
 use crate::manifest::enums;
 use crate::manifest::secret::render_reference;
@@ -201,12 +202,16 @@ fn with_security(json: Object, security: &SecurityContext) -> Object {
     #[rustfmt::skip]
     let SecurityContext {
         groups, privileged, read_only, cap_add, cap_drop, security_opts, sysctls, ulimits, host_pid,
-        host_ipc, shm_bytes, init, oom_score_adj, hostname, domainname, extra_hosts, dns,
-        dns_search, dns_options, tmpfs, devices, cdi_devices, device_cgroup_rules,
+        ipc, userns, annotations, shm_bytes, init, oom_score_adj, hostname, domainname, extra_hosts,
+        dns, dns_search, dns_options, tmpfs, devices, cdi_devices, device_cgroup_rules,
     } = security;
     let ulimits = ulimits.iter().map(|(name, &Ulimit { soft, hard })| {
         let (soft, hard) = (kernel::limit_value(soft), kernel::limit_value(hard));
         (name, Object::default().with("soft", soft).with("hard", hard))
+    });
+    let extra_hosts = extra_hosts.iter().map(|(name, addresses)| match addresses.as_slice() {
+        [address] => (name, json!(address)),
+        _ => (name, json!(addresses)),
     });
     json.with("groupAdd", groups)
         .with_list("tmpfs", tmpfs, devices::format_tmpfs)
@@ -215,7 +220,7 @@ fn with_security(json: Object, security: &SecurityContext) -> Object {
         .with_list("deviceCgroupRules", device_cgroup_rules, ToString::to_string)
         .with("hostname", hostname)
         .with("domainname", domainname)
-        .with("extraHosts", extra_hosts)
+        .with("extraHosts", extra_hosts.collect::<BTreeMap<_, _>>())
         .with("dns", dns)
         .with("dnsSearch", dns_search)
         .with("dnsOptions", dns_options)
@@ -224,10 +229,12 @@ fn with_security(json: Object, security: &SecurityContext) -> Object {
         .with("capAdd", cap_add)
         .with("capDrop", cap_drop)
         .with_list("securityOpt", security_opts, ToString::to_string)
+        .with("annotations", annotations)
         .with("sysctls", sysctls)
         .with("ulimits", ulimits.collect::<BTreeMap<_, _>>())
         .with("pid", host_pid.then_some("host"))
-        .with("ipc", host_ipc.then_some("host"))
+        .with("ipc", (*ipc != Ipc::Private).then(|| ipc.to_string()))
+        .with("userns", userns.as_ref().map(UserNamespace::as_str))
         .with("shmSize", shm_bytes.map(format_size))
         .with("init", init)
         .with_unless("oomScoreAdj", oom_score_adj, &["0"])

@@ -2,14 +2,17 @@
 //! combinations. Engines would ignore one of the fields, or fail only when the container is
 //! created.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
+use super::networks::WORKLOAD_PREFIX;
 use super::volumes::normalize_path;
 use super::{capabilities, device_access, devices, hosts, kernel};
-use crate::domain::spec::{Network, SecurityContext, Spec};
-use crate::manifest::{enums, quantity};
-
-use crate::yaml::field::Members;
+use crate::domain::ids::DnsLabel;
+use crate::domain::spec::{Ipc, Network, SecurityContext, Spec, UserNamespace};
+use crate::manifest::{enums, quantity, strings};
+use crate::util::text::digits;
+use crate::yaml::field::{Field, Members};
 
 /// Parses the `spec` fields that make up the [`SecurityContext`].
 pub fn security_context(members: &Members) -> SecurityContext {
@@ -34,11 +37,48 @@ pub fn security_context(members: &Members) -> SecurityContext {
         sysctls: members.or_default("sysctls", kernel::sysctls),
         ulimits: members.or_default("ulimits", kernel::ulimits),
         host_pid: members.or("pid", false, enums::host_namespace),
-        host_ipc: members.or("ipc", false, enums::host_namespace),
+        ipc: members.or_default("ipc", ipc),
+        userns: members.optional("userns", userns),
+        annotations: members.or_default("annotations", annotations),
         shm_bytes: members.optional("shmSize", quantity::size),
         init: members.or("init", false, enums::flag),
         oom_score_adj: members.or_default("oomScoreAdj", kernel::oom_score_adj),
     }
+}
+
+fn ipc(field: &Field) -> Option<Ipc> {
+    let expected = "host, shareable, workload:NAME, or \"\" for a private namespace";
+    field.parse_opt(expected, |text| match text {
+        "" => Some(Ipc::Private),
+        "shareable" => Some(Ipc::Shareable),
+        "host" => Some(Ipc::Host),
+        _ => DnsLabel::parse(text.strip_prefix(WORKLOAD_PREFIX)?).ok().map(Ipc::Workload),
+    })
+}
+
+fn userns(field: &Field) -> Option<UserNamespace> {
+    let is_id = |option: &str| match option.split_once('=') {
+        Some(("uid" | "gid", id)) => digits::<u32>(id).is_some(),
+        _ => false,
+    };
+    field.parse_opt("host, keep-id or keep-id:uid=UID,gid=GID", |text| {
+        let ids = text.strip_prefix("keep-id:");
+        if text == "keep-id" || ids.is_some_and(|ids| ids.split(',').all(is_id)) {
+            return Some(UserNamespace::KeepId(text.to_owned()));
+        }
+        (text == "host").then_some(UserNamespace::Host)
+    })
+}
+
+fn annotations(field: &Field) -> Option<BTreeMap<String, String>> {
+    // Podman splits an annotation at its first '='.
+    let name_error = |name: &str| {
+        let is_valid = strings::is_single_word(name) && !name.contains('=');
+        (!is_valid).then(|| "an annotation's name must be one word without '='".to_owned())
+    };
+    field.map_of("a mapping of annotations to values", name_error, |value| {
+        value.text("a string, number or boolean").map(str::to_owned)
+    })
 }
 
 /// Wraps `security` in an `Arc`. To save memory, all manifests that set none of its fields share
@@ -70,11 +110,27 @@ pub fn check_conflicts(members: &Members, spec: &Spec) -> Option<()> {
             "init has no effect with pid host, where PID 1 is the host's init; remove it",
         );
     }
-    if security.host_ipc && security.shm_bytes.is_some() {
+    if security.ipc == Ipc::Host && security.shm_bytes.is_some() {
         reject(
             "shmSize",
             "shmSize has no effect with ipc host, which uses the host's /dev/shm; remove it",
         );
+    }
+    if let Some(owner) = security.ipc.owner() {
+        let message = format!("this workload shares the IPC namespace of {owner}; set it there");
+        if security.shm_bytes.is_some() {
+            reject("shmSize", &message);
+        }
+        for name in security.sysctls.keys().filter(|name| kernel::is_ipc_sysctl(name)) {
+            reject("sysctls", &format!("sysctl {name}: {message}"));
+        }
+    }
+    if matches!(security.userns, Some(UserNamespace::KeepId(_)))
+        && spec.configs.iter().any(|config| (config.uid, config.gid) != (0, 0))
+    {
+        let message = "with userns keep-id, the files belong to the user who runs Podman; remove \
+             uid and gid";
+        reject("configs", message);
     }
     for (key, is_empty) in [
         ("dns", security.dns.is_empty()),
@@ -91,7 +147,7 @@ pub fn check_conflicts(members: &Members, spec: &Spec) -> Option<()> {
         if *network == Network::Host && kernel::is_network_sysctl(name) {
             reject("sysctls", &message("network host"));
         }
-        if security.host_ipc && kernel::is_ipc_sysctl(name) {
+        if security.ipc == Ipc::Host && kernel::is_ipc_sysctl(name) {
             reject("sysctls", &message("ipc host"));
         }
     }

@@ -38,18 +38,24 @@ pub fn snapshot_paths(field: &Field) -> Option<Vec<String>> {
     list_with_unique_targets(field, expected, target, String::as_str)
 }
 
-/// Rejects a path in `update.snapshot` at which an update cannot change any data. A path without a
-/// mount may be a `VOLUME` of the image, which only the update can tell. `field` is the `spec`.
+/// Rejects a path in `update.snapshot` whose data cannot change or cannot be restored. A path
+/// without a mount may be a `VOLUME` of the image, which only the update can tell. `field` is the
+/// `spec`.
 pub fn check_snapshot_paths(field: &Field, spec: &Spec) -> Option<()> {
     let mut is_valid = true;
     for path in &spec.update.snapshot {
         let mut tmpfs = spec.security_context.tmpfs.iter();
-        let kind = match mount_at(spec, path) {
-            Some(mount) if mount.read_only => "mounted read-only",
-            None if tmpfs.any(|tmpfs| normalize(&tmpfs.target) == normalize(path)) => "a tmpfs",
+        let problem = match mount_at(spec, path) {
+            Some(mount) if mount.read_only => "mounted read-only, so there is nothing to restore",
+            Some(mount) if mount.options.subpath.is_some() => {
+                "a subpath, but a restore would replace the whole volume"
+            }
+            None if tmpfs.any(|tmpfs| normalize(&tmpfs.target) == normalize(path)) => {
+                "a tmpfs, so there is nothing to restore"
+            }
             _ => continue,
         };
-        let message = format!("{path} is {kind}, so there is nothing to restore; remove the path");
+        let message = format!("{path} is {problem}; remove the path");
         field.report_at("update.snapshot", message);
         is_valid = false;
     }
@@ -85,8 +91,10 @@ pub fn render_mount(mount: &Mount) -> Value {
 /// Returns the mount options that differ from their defaults, as keys and values for the mount's
 /// long form, `{source, target, ...}`.
 fn set_options(options: &MountOptions) -> Vec<(&'static str, Value)> {
-    let MountOptions { selinux, propagation, create, naming, no_copy, driver, driver_options } =
-        options;
+    #[rustfmt::skip]
+    let MountOptions {
+        selinux, propagation, create, naming, no_copy, subpath, driver, driver_options,
+    } = options;
     let mut entries = vec![
         ("create", json!(create)),
         ("selinux", json!(selinux.map(Relabel::as_str))),
@@ -96,6 +104,7 @@ fn set_options(options: &MountOptions) -> Vec<(&'static str, Value)> {
             other => ("external", json!(*other == VolumeNaming::External)),
         },
         ("noCopy", json!(no_copy)),
+        ("subpath", json!(subpath)),
         ("driver", json!(driver)),
         ("driverOptions", json!(driver_options)),
     ];
@@ -146,6 +155,7 @@ fn long_mount(field: &Field) -> Option<Mount> {
         create: members.or("create", false, enums::flag),
         naming: engine_name.map_or(naming, VolumeNaming::EngineName),
         no_copy: members.or("noCopy", false, enums::flag),
+        subpath: members.optional("subpath", subpath),
         driver: members.optional("driver", driver).filter(|driver| driver != "local"),
         driver_options: members.or_default("driverOptions", |field| {
             let read = |value: &Field| value.text("a string").map(str::to_owned);
@@ -154,6 +164,14 @@ fn long_mount(field: &Field) -> Option<Mount> {
     };
     let mount = members.if_valid(Mount { source: source?, target: target?, read_only, options })?;
     option_conflict(&mount).map_or(Some(mount), |conflict| field.reject(conflict))
+}
+
+fn subpath(field: &Field) -> Option<String> {
+    field.parse_opt("a relative path in the volume without ..", |text| {
+        let path = normalize_path(text);
+        let leaves_volume = text.starts_with('/') || path.split('/').any(|part| part == "..");
+        (!leaves_volume && !path.is_empty()).then_some(path)
+    })
 }
 
 fn driver(field: &Field) -> Option<String> {
@@ -167,9 +185,11 @@ fn option_conflict(mount: &Mount) -> Option<String> {
     let options = &mount.options;
     let (source, not_allowed, allowed_for): (_, &[&str], _) = match &mount.source {
         MountSource::Volume(name) => (name, &["create", "propagation"], "host paths"),
-        MountSource::Host { path, .. } => {
-            (path, &["external", "engineName", "noCopy", "driver", "driverOptions"], "volumes")
-        }
+        MountSource::Host { path, .. } => (
+            path,
+            &["external", "engineName", "noCopy", "subpath", "driver", "driverOptions"],
+            "volumes",
+        ),
     };
     if let Some((key, _)) = set_options(options).iter().find(|(key, _)| not_allowed.contains(key)) {
         return Some(format!("the '{key}' option is only allowed for {allowed_for}"));
@@ -183,6 +203,8 @@ fn option_conflict(mount: &Mount) -> Option<String> {
         "'create' would hide the missing disk that 'mounted' waits for; remove one of them"
     } else if options.naming == VolumeNaming::External && options.has_driver_settings() {
         "an external volume is never created, so it cannot have a driver or driverOptions"
+    } else if options.subpath.is_some() && options.selinux.is_some() {
+        "selinux is not supported with subpath"
     } else if has_colon && options.needs_colon_syntax() {
         "selinux, propagation and noCopy are not supported for a path with a colon"
     } else if names_anonymous_volume {

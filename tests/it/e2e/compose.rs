@@ -6,7 +6,7 @@
 //!
 //! [`comparable`] removes the differences that `docs/reference/compose.md` lists.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
@@ -18,12 +18,13 @@ use crate::support::docker_api::DockerApi;
 use crate::support::engine::{Kind, TestEngine};
 use crate::support::until;
 
-const PROJECTS: [&str; 5] = ["process", "privileged", "storage", "networks", "files"];
+const PROJECTS: [&str; 7] =
+    ["process", "hooks", "isolation", "privileged", "storage", "networks", "files"];
 /// The name of the external volume and network that the projects refer to.
 const EXTERNAL: &str = "compose-test-existing";
 
 /// The inspect output of a project's containers, by workload name.
-type Containers = BTreeMap<String, Value>;
+pub type Containers = BTreeMap<String, Value>;
 
 #[test]
 #[ignore = "test.sh conformance"]
@@ -35,43 +36,62 @@ fn containers_equal_those_of_docker_compose() {
     let copies = tempfile::tempdir().unwrap();
     let mut differences = Vec::new();
     for project in PROJECTS {
-        let fixture = fixtures().join(project);
         let directory = copies.path().join(project);
-        let copy = || Command::new("cp").arg("-rT").args([&fixture, &directory]).status();
-        if let Some(program) = env::var_os("BARGEE_RECORD_COMPOSE") {
-            assert!(copy().unwrap().success());
-            let recorded = run_docker_compose(Path::new(&program), &engine, &directory);
-            let text = serde_json::to_string_pretty(&recorded).unwrap() + "\n";
-            write_file(&fixture.join("inspect.json"), text.as_bytes());
-            // Delete the bind mount sources that Docker Compose created.
-            fs::remove_dir_all(&directory).unwrap();
-        }
-        assert!(copy().unwrap().success());
-        let recorded = fs::read(fixture.join("inspect.json")).unwrap();
-        let expected: Containers = serde_json::from_slice(&recorded).unwrap();
-        let actual = run_bargee(&agent, project, &directory);
-        assert_eq!(actual.keys().collect::<Vec<_>>(), expected.keys().collect::<Vec<_>>());
-        for (name, expected) in &expected {
-            let [expected, actual] = [expected, &actual[name]].map(|one| comparable(one, project));
-            diff(&format!("{project}/{name}"), &expected, &actual, &mut differences);
-        }
+        let run = || run_bargee(&agent, project, &directory);
+        differences.extend(compare(project, &directory, &engine.socket(), run));
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
+}
+
+/// Copies `project` to `directory`, and returns how the containers that `run_bargee` creates from
+/// it differ from the recorded ones. A new recording is made with the Docker on `socket`.
+pub fn compare(
+    project: &str,
+    directory: &Path,
+    socket: &Path,
+    run_bargee: impl FnOnce() -> Containers,
+) -> Vec<String> {
+    let fixture = fixtures().join(project);
+    let copy = || Command::new("cp").arg("-rT").arg(&fixture).arg(directory).status();
+    if let Some(program) = env::var_os("BARGEE_RECORD_COMPOSE") {
+        assert!(copy().unwrap().success());
+        let recorded = run_docker_compose(Path::new(&program), socket, directory);
+        let text = serde_json::to_string_pretty(&recorded).unwrap() + "\n";
+        write_file(&fixture.join("inspect.json"), text.as_bytes());
+        // Delete the bind mount sources that Docker Compose created.
+        fs::remove_dir_all(directory).unwrap();
+    }
+    assert!(copy().unwrap().success());
+    let recorded = fs::read(fixture.join("inspect.json")).unwrap();
+    let expected: Containers = serde_json::from_slice(&recorded).unwrap();
+    let (actual, mut differences) = (run_bargee(), Vec::new());
+    assert_eq!(actual.keys().collect::<Vec<_>>(), expected.keys().collect::<Vec<_>>());
+    for (name, expected) in &expected {
+        let [expected, actual] = [expected, &actual[name]].map(|one| comparable(one, project));
+        diff(&format!("{project}/{name}"), &expected, &actual, &mut differences);
+    }
+    differences
 }
 
 fn fixtures() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/compose")
 }
 
-fn run_docker_compose(program: &Path, engine: &TestEngine, directory: &Path) -> Containers {
+fn run_docker_compose(program: &Path, socket: &Path, directory: &Path) -> Containers {
     let compose = |args: &[&str]| {
         let mut command = Command::new(program);
-        command.args(args).current_dir(directory).env("DOCKER_HOST", engine.url());
+        command
+            .args(args)
+            .current_dir(directory)
+            .env("DOCKER_HOST", format!("unix://{}", socket.display()));
         command.output().unwrap()
     };
     let up = compose(&["up", "--detach"]);
     assert!(up.status.success() || directory.ends_with("privileged"), "{up:?}");
-    let docker = DockerApi::new(&engine.socket());
+    if directory.ends_with("hooks") {
+        assert!(compose(&["stop"]).status.success());
+    }
+    let docker = DockerApi::new(socket);
     let ids = String::from_utf8(compose(&["ps", "--all", "--quiet"]).stdout).unwrap();
     let containers = ids.lines().map(|id| {
         let inspect = docker.container(id).unwrap().inspect;
@@ -97,6 +117,9 @@ fn run_bargee(agent: &Agent, project: &str, directory: &Path) -> Containers {
             let state = if name == "job" { "Succeeded(Ok)" } else { "Running(Ok)" };
             agent.until_state(&workload.uid, state);
         }
+        if project == "hooks" {
+            agent.ok(&["stop", &key]);
+        }
         let container = until(format_args!("the container of {key}"), || {
             agent.containers().into_iter().find(|container| container.workload == *name)
         });
@@ -114,20 +137,23 @@ fn run_bargee(agent: &Agent, project: &str, directory: &Path) -> Containers {
 
 /// Returns a container's settings together with those of its volumes and networks. Omits empty
 /// values, and values that differ between machines or test runs.
-fn describe(docker: &DockerApi, inspect: &Value, directory: &Path) -> Value {
+pub fn describe(docker: &DockerApi, inspect: &Value, directory: &Path) -> Value {
     let (mut config, mut host) = (inspect["Config"].clone(), inspect["HostConfig"].clone());
     let is_generated = |name: &str| name.len() == 12 && docker.container(name).is_some();
     let hostname = nix::unistd::gethostname().unwrap();
     if config["Hostname"].as_str().is_some_and(|name| is_generated(name) || hostname == name) {
         config["Hostname"].take();
     }
+    host["Unmasked"] =
+        (host["MaskedPaths"] == json!([]) && host["ReadonlyPaths"] == json!([])).into();
     for key in ["CgroupnsMode", "ConsoleSize", "MaskedPaths", "ReadonlyPaths"] {
         host[key].take();
     }
-    if let Some(id) = host["NetworkMode"].as_str().unwrap().strip_prefix("container:") {
+    for key in ["NetworkMode", "IpcMode"] {
+        let Some(id) = host[key].as_str().unwrap().strip_prefix("container:") else { continue };
         let labels = &docker.container(id).unwrap().inspect["Config"]["Labels"];
         let owner = labels.get("bargee.name").unwrap_or(&labels["com.docker.compose.service"]);
-        host["NetworkMode"] = format!("container:{}", owner.as_str().unwrap()).into();
+        host[key] = format!("container:{}", owner.as_str().unwrap()).into();
     }
     let mounts = inspect["Mounts"].as_array().unwrap().iter().map(|mount| {
         let mut mount = mount.clone();
@@ -155,7 +181,12 @@ fn describe(docker: &DockerApi, inspect: &Value, directory: &Path) -> Value {
         });
         (name.clone(), description)
     });
+    // The hooks of the project `hooks` record how they ran in the names of files.
+    let changes = docker.read(&format!("/containers/{}/changes", inspect["Id"].as_str().unwrap()));
+    let paths = changes.as_array().into_iter().flatten().filter_map(|it| it["Path"].as_str());
+    let hook_files: BTreeSet<_> = paths.filter(|path| path.starts_with("/tmp/hook-")).collect();
     let all = json!({
+        "HookFiles": hook_files,
         "Config": config,
         "HostConfig": host,
         "Mounts": mounts.collect::<Value>(),
@@ -233,6 +264,7 @@ fn unify_mounts(all: &mut Value) {
         mount["Mode"] = json!(options.iter().find(|option| matches!(**option, "z" | "Z")));
         let no_copy = request.is_some_and(|request| request["VolumeOptions"]["NoCopy"] == true);
         mount["NoCopy"] = (no_copy || options.contains(&"nocopy")).into();
+        mount["Subpath"] = json!(request.map(|request| &request["VolumeOptions"]["Subpath"]));
         if mount["Type"] == "tmpfs" {
             let options = &request.unwrap()["TmpfsOptions"];
             let mode = options["Mode"].as_u64().map(|mode| format!("{mode:o}"));

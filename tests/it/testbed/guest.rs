@@ -6,7 +6,7 @@
 
 use std::env;
 use std::fmt::Debug;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::thread;
 use std::time::Duration;
@@ -80,6 +80,13 @@ impl Guest {
     /// Copies a file or directory from the host to `target` in the guest.
     pub fn copy(&self, source: &Path, target: &str) {
         self.script("copy", &[source.to_str().unwrap(), target]);
+    }
+
+    /// Returns the path under which the host reaches `path` in a guest that is a container.
+    pub fn host_path(&self, path: &str) -> PathBuf {
+        // The recorded process shares the guest's mount namespace, and therefore its root.
+        let pid = std::fs::read_to_string(self.directory.path().join("pid")).unwrap();
+        format!("/proc/{}/root{path}", pid.trim()).into()
     }
 
     /// Shuts the guest down through systemd, and boots it again.

@@ -520,7 +520,7 @@ fn late_create_after_name_conflict_is_adopted() {
         spec_hash: spec_hash(&web),
         store: StoreId::new("0123456789abcdef"),
         node: "node".to_owned(),
-        namespace_owner: None,
+        namespace_owners: Box::default(),
         gpus: Box::default(),
     };
     let late = fake_container("late", labels, ContainerState::Created);
@@ -597,7 +597,7 @@ fn foreign_container_using_reserved_name_is_left_alone() {
         spec_hash: spec_hash(&workload("x", |_| {})),
         store: StoreId::new("other"),
         node: "node".to_owned(),
-        namespace_owner: None,
+        namespace_owners: Box::default(),
         gpus: Box::default(),
     };
     world.engine.insert(&name, fake_container("foreign", labels, ContainerState::Running));

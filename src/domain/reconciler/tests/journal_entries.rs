@@ -53,7 +53,7 @@ fn owner_labels(name: &str) -> OwnerLabels {
         spec_hash: crate::domain::ids::SpecHash::new("1:x"),
         store: StoreId::new("0123456789abcdef"),
         node: "node".to_owned(),
-        namespace_owner: None,
+        namespace_owners: Box::default(),
         gpus: Box::default(),
     }
 }

@@ -6,6 +6,7 @@ pub(super) mod addresses;
 pub(crate) mod conmon;
 pub(super) mod damage;
 pub(super) mod policy;
+pub(super) mod security;
 
 use std::net::IpAddr;
 use std::os::unix::fs::MetadataExt;
@@ -180,6 +181,17 @@ pub(super) fn move_special_mounts_to_binds(body: &mut Value) -> EngineResult<()>
         body["HostConfig"]["Binds"] = binds.into();
     }
     Ok(())
+}
+
+/// Passes the subpaths of volumes in the body of a create request to Podman 5, which supports them
+/// but ignores their field in the Docker API. Podman joins the fields of a mount with commas and
+/// parses the result like `--mount`, so a field without effect can carry the option.
+pub(super) fn encode_subpaths(body: &mut Value) {
+    for mount in body["HostConfig"]["Mounts"].as_array_mut().into_iter().flatten() {
+        if let Some(path) = mount.pointer("/VolumeOptions/Subpath").and_then(Value::as_str) {
+            mount["Consistency"] = format!("default,subpath={path}").into();
+        }
+    }
 }
 
 /// Podman's default limit on the number of processes and threads in a container.

@@ -186,7 +186,7 @@ fn full_resources() -> Resources {
 
 fn full_isolation() -> SecurityContext {
     let ip = |text: &str| text.parse().unwrap();
-    let host = |text: &str| text.parse().unwrap();
+    let host = |text: &str| vec![text.parse().unwrap()];
     SecurityContext {
         groups: vec!["dialout".into(), "20".into()],
         privileged: true,
@@ -202,7 +202,9 @@ fn full_isolation() -> SecurityContext {
         sysctls: labels(&[("net.core.somaxconn", "1024")]),
         ulimits: [("nofile".into(), Ulimit { soft: Some(1_024), hard: None })].into(),
         host_pid: true,
-        host_ipc: true,
+        ipc: crate::domain::spec::Ipc::Host,
+        userns: None,
+        annotations: Default::default(),
         shm_bytes: Some(1 << 20),
         init: true,
         oom_score_adj: 0,

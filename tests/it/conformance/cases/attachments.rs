@@ -170,19 +170,20 @@ pub fn shares_network_namespace_of_another_container(engine: &EngineUnderTest) {
     let mut new = with_spec(shell("tunneled", "sleep 1000"), |spec| {
         spec.network = Network::Workload(name.clone());
     });
-    let joined = NamespaceOwner { name, container: owner.clone(), started_at_ns: 7 };
-    new.labels.insert(label::NAMESPACE_OWNERS.to_owned(), joined.to_label());
+    let joined = [NamespaceOwner { name, container: owner.clone(), started_at_ns: 7 }];
+    new.labels
+        .insert(label::NAMESPACE_OWNERS.to_owned(), NamespaceOwner::to_label(&joined).unwrap());
     let (owner, user) =
         (inspect_existing(engine, &owner), inspect_existing(engine, &run(engine, &new)));
     let namespace = |pid: u32| fs::read_link(format!("/proc/{pid}/ns/net")).unwrap();
     assert_eq!(namespace(user.pid), namespace(owner.pid));
-    assert_eq!(user.labels.unwrap().namespace_owner.as_deref(), Some(&joined));
+    assert_eq!(*user.labels.unwrap().namespace_owners, joined);
 }
 
 pub fn resolves_host_gateway_and_exposes_ports(engine: &EngineUnderTest) {
     let new = on_network(shell("gateway", "grep -w device /etc/hosts"), "bargee-gateway", &[]);
     let new = with_spec(new, |spec| {
-        spec.security_context_mut().extra_hosts.insert("device".into(), HostAddress::Gateway);
+        spec.security_context_mut().extra_hosts.insert("device".into(), vec![HostAddress::Gateway]);
         spec.expose.insert((53, Protocol::Udp));
     });
     let details = run_to_exit(engine, &new);

@@ -10,8 +10,8 @@ use bargee::domain::protocol::{AppNetwork, ContainerAction, NewContainer};
 use bargee::domain::record::ResourceUpdate;
 use bargee::domain::runtime::{ContainerState, EngineErrorKind};
 use bargee::domain::spec::{
-    Device, Mount, MountSource, Network, Resources, SecurityContext, SecurityOpt, Spec, Tmpfs,
-    Ulimit,
+    Device, Ipc, Mount, MountSource, Network, Resources, SeccompProfile, SecurityContext,
+    SecurityOpt, Spec, Tmpfs, Ulimit, UserNamespace,
 };
 
 use super::exec;
@@ -150,6 +150,24 @@ pub fn applies_security_options(engine: &EngineUnderTest) {
     assert_eq!(status_with("unfiltered", "Seccomp", &[SecurityOpt::SeccompUnconfined]), "0");
 }
 
+pub fn applies_seccomp_profile_and_unmasks_system_paths(engine: &EngineUnderTest) {
+    let profile = r#"{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [
+        {"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO"}]}"#;
+    let profile = SecurityOpt::SeccompProfile(SeccompProfile::parse(profile).unwrap());
+    let line = "touch /a && ! mkdir /b 2>/dev/null && ! grep -E ' /proc/(sys|keys) ' /proc/mounts";
+    let new = shell_with_security("seccomp-profile", line, |isolation| {
+        isolation.security_opts = vec![profile, SecurityOpt::SystemPathsUnconfined];
+    });
+    assert_eq!(output_of(engine, &new), "");
+}
+
+pub fn shares_host_user_namespace(engine: &EngineUnderTest) {
+    let new = shell_with_security("hostusers", "cat /proc/self/uid_map", |isolation| {
+        isolation.userns = Some(UserNamespace::Host);
+    });
+    assert_eq!(output_of(engine, &new), fs::read_to_string("/proc/self/uid_map").unwrap());
+}
+
 pub fn sets_sysctls(engine: &EngineUnderTest) {
     let line = "cat /proc/sys/net/core/somaxconn /proc/sys/kernel/msgmax";
     let new = shell_with_security("sysctls", line, |isolation| {
@@ -180,7 +198,7 @@ pub fn shares_host_pid_and_ipc_namespaces(engine: &EngineUnderTest) {
     let line = |kind: &str| format!("readlink /proc/self/ns/{kind}");
     let pid = shell_with_security("hostpid", &line("pid"), |isolation| isolation.host_pid = true);
     assert_eq!(output_of(engine, &pid), host_namespace("pid"));
-    let ipc = shell_with_security("hostipc", &line("ipc"), |isolation| isolation.host_ipc = true);
+    let ipc = shell_with_security("hostipc", &line("ipc"), |isolation| isolation.ipc = Ipc::Host);
     assert_eq!(output_of(engine, &ipc), host_namespace("ipc"));
     for kind in ["pid", "ipc"] {
         let own = shell(&format!("own{kind}"), &line(kind));
@@ -344,11 +362,12 @@ pub fn adds_extra_hosts(engine: &EngineUnderTest) {
     let line = "grep -w 'plc1\\|plc2' /etc/hosts | awk '{print $1, $2}' | sort";
     let hosts = |name: &str| {
         shell_with_security(name, line, |isolation| {
-            isolation.extra_hosts.insert("plc1".into(), "10.20.0.11".parse().unwrap());
-            isolation.extra_hosts.insert("plc2".into(), "fd00::2".parse().unwrap());
+            let [v4, v6] = ["10.20.0.11", "fd00::2"].map(|text| text.parse().unwrap());
+            isolation.extra_hosts =
+                [("plc1".into(), vec![v4, v6]), ("plc2".into(), vec![v6])].into();
         })
     };
-    let both = "10.20.0.11 plc1\nfd00::2 plc2\n";
+    let both = "10.20.0.11 plc1\nfd00::2 plc1\nfd00::2 plc2\n";
     assert_eq!(output_of(engine, &hosts("hosts")), both);
     let new = on_network(hosts("bridgedhosts"), "bargee-hosts", &["hosts"]);
     assert_eq!(output_of(engine, &new), both);

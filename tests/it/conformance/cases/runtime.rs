@@ -1,11 +1,14 @@
 //! Conformance cases for how a container's process runs: its entrypoint, terminal and OCI runtime,
 //! and the manifest fields that only newer engine versions support.
 
-use bargee::domain::ids::{ContainerId, EngineKind};
+use bargee::domain::ids::{ContainerId, DnsLabel, EngineKind};
 use bargee::domain::protocol::{ContainerAction, NewContainer};
 use bargee::domain::record::ResourceUpdate;
+use bargee::domain::runtime::container::{NamespaceOwner, label};
 use bargee::domain::runtime::{EngineErrorKind, Health, LogItem};
-use bargee::domain::spec::{Check, DeviceCgroupRule, HealthCheck, Resources, Test};
+use bargee::domain::spec::{
+    Check, DeviceCgroupRule, HealthCheck, Ipc, Mount, MountSource, Resources, Test,
+};
 use bargee::domain::time::Millis;
 use bargee::engine::LogOptions;
 use bargee::os::cancel::Cancel;
@@ -15,6 +18,7 @@ use crate::conformance::engines::EngineUnderTest;
 use crate::conformance::helpers::{
     EventWatcher, container, inspect_existing, read_log, run, run_to_exit, shell, with_spec,
 };
+use crate::e2e::lost_processes::parent_pid;
 use crate::support::registry::archive_with_settings;
 
 fn output_of(engine: &EngineUnderTest, new: &NewContainer) -> String {
@@ -76,6 +80,62 @@ pub fn keeps_stdin_open_and_sets_oom_score(engine: &EngineUnderTest) {
     });
     // 143 is the exit code of a process that SIGTERM ended.
     assert_eq!(output_of(engine, &new).lines().last(), Some("143 321"));
+}
+
+pub fn shares_ipc_namespace_of_another_container(engine: &EngineUnderTest) {
+    let owner = with_spec(shell("ipc-owner", "echo shared >/dev/shm/a; sleep 1000"), |spec| {
+        spec.security_context_mut().ipc = Ipc::Shareable;
+    });
+    let (container, name) = (run(engine, &owner), DnsLabel::parse("ipc-owner").unwrap());
+    let line = "until test -s /dev/shm/a; do sleep 0.1; done; readlink /proc/self/ns/ipc";
+    let mut new = with_spec(shell("ipc-user", line), |spec| {
+        spec.security_context_mut().ipc = Ipc::Workload(name.clone());
+    });
+    let pid = inspect_existing(engine, &container).pid;
+    let owners = NamespaceOwner::to_label(&[NamespaceOwner { name, container, started_at_ns: 7 }]);
+    new.labels.insert(label::NAMESPACE_OWNERS.to_owned(), owners.unwrap());
+    let namespace = std::fs::read_link(format!("/proc/{pid}/ns/ipc")).unwrap();
+    assert_eq!(output_of(engine, &new), format!("{}\n", namespace.display()));
+}
+
+pub fn passes_annotations_to_the_runtime(engine: &EngineUnderTest) {
+    let new = with_spec(shell("annotated", "sleep 1000"), |spec| {
+        spec.security_context_mut().annotations.insert("com.example.tier".into(), "a=b".into());
+    });
+    if is_refused(engine, &new, EngineKind::Docker, [24, 0])
+        || is_refused(engine, &new, EngineKind::Podman, [5, 1])
+    {
+        return;
+    }
+    // The container's parent, a shim or conmon, has the runtime's bundle as its working directory
+    // or as the value of `-b`.
+    let parent = parent_pid(inspect_existing(engine, &run(engine, &new)).pid.try_into().unwrap());
+    let arguments = std::fs::read_to_string(format!("/proc/{parent}/cmdline")).unwrap();
+    let bundle = arguments.split('\0').skip_while(|argument| *argument != "-b").nth(1);
+    let bundle =
+        bundle.map_or(format!("/proc/{parent}/cwd"), |it| format!("/proc/{parent}/root{it}"));
+    let config = std::fs::read(format!("{bundle}/config.json")).unwrap();
+    let config: serde_json::Value = serde_json::from_slice(&config).unwrap();
+    assert_eq!(config["annotations"]["com.example.tier"], "a=b");
+}
+
+pub fn mounts_subpath_but_no_link_out_of_the_volume(engine: &EngineUnderTest) {
+    let with_volume = |name: &str, line: &str, subpath: Option<&str>| {
+        let mut mount = Mount::new(MountSource::Volume("subpaths".into()), "/data");
+        mount.options.subpath = subpath.map(str::to_owned);
+        with_spec(shell(name, line), |spec| spec.mounts = vec![mount])
+    };
+    let inside = with_volume("subpath-inside", "ls /data", Some("a/b"));
+    if is_refused(engine, &inside, EngineKind::Docker, [26, 0])
+        || is_refused(engine, &inside, EngineKind::Podman, [5, 4])
+    {
+        return;
+    }
+    let line = "mkdir -p /data/a/b; touch /data/a/b/file; ln -s /etc /data/link";
+    run_to_exit(engine, &with_volume("subpath-writer", line, None));
+    assert_eq!(output_of(engine, &inside), "file\n");
+    let outside = with_volume("subpath-outside", "ls /data", Some("link"));
+    engine.create(&outside).and_then(|id| engine.start(&id)).unwrap_err();
 }
 
 pub fn selects_runtime_and_rejects_unknown_one(engine: &EngineUnderTest) {

@@ -182,7 +182,7 @@ pub fn orphan(phase: ContainerState) -> (String, FakeContainer) {
         spec_hash: spec_hash(&scenario_manifest("a:1")),
         store: StoreId::new("0123456789abcdef"),
         node: "node".to_owned(),
-        namespace_owner: None,
+        namespace_owners: Box::default(),
         gpus: Box::default(),
     };
     (name.to_owned(), fake_container("orphan", labels, phase))

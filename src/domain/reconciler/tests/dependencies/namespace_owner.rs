@@ -1,8 +1,8 @@
 //! Tests that a workload with `network: workload:NAME` runs only while the workload `NAME` (its
-//! network owner) is running, and joins the new network namespace after that workload restarts.
+//! namespace owner) is running, and joins the new network namespace after that workload restarts.
 
 use super::*;
-use crate::domain::spec::Network;
+use crate::domain::spec::{Ipc, Network};
 
 /// Returns the workload `app` in the network namespace of `vpn`, as the manifest parser builds it.
 fn app(policy: RestartPolicy) -> Arc<WorkloadManifest> {
@@ -36,7 +36,7 @@ fn container<'a>(world: &'a World, name: &str) -> &'a FakeContainer {
 fn assert_shares_network(world: &World) {
     let (vpn, app) = (container(world, "vpn"), container(world, "app"));
     assert!(vpn.is_live() && app.is_live(), "{vpn:?} {app:?}");
-    let owner = app.labels().namespace_owner.as_deref().unwrap();
+    let owner = &app.labels().namespace_owners[0];
     assert_eq!((&owner.container, owner.started_at_ns), (&vpn.id, vpn.started_at_ns));
     assert_eq!(world.running_count(), 2);
 }
@@ -124,4 +124,26 @@ fn finished_container_is_removed_with_the_container_of_its_owner() {
     assert_eq!(world.container_count(), 2);
     world.request_action("vpn", WorkloadAction::Remove);
     assert_eq!((world.state("app"), world.container_count()), (State::SucceededOk, 0));
+}
+
+#[test]
+fn follows_the_owners_of_both_its_network_and_its_ipc_namespace() {
+    let mut app = app(RestartPolicy::Always);
+    let spec = &mut Arc::make_mut(&mut app).spec;
+    spec.security_context_mut().ipc = Ipc::Workload(key("cache").name);
+    spec.depends_on.insert(key("cache"), spec.depends_on[&key("vpn")]);
+    let mut world = World::new();
+    world.apply(&[&app, &standalone("vpn"), &standalone("cache")]);
+    for crashed in ["cache", "vpn"] {
+        world.advance(60_000);
+        world.exit(crashed, 1);
+        let app = container(&world, "app");
+        let joined = app.labels().namespace_owners.iter();
+        let joined: Vec<_> = joined.map(|it| (&it.container, it.started_at_ns)).collect();
+        let owners = ["vpn", "cache"].map(|name| container(&world, name));
+        assert_eq!(joined, owners.map(|it| (&it.id, it.started_at_ns)));
+        assert_eq!(world.running_count(), 3);
+    }
+    world.request_action("cache", WorkloadAction::Stop);
+    assert_eq!(world.running_count(), 1);
 }
