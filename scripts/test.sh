@@ -268,7 +268,11 @@ set_up() {
             need_commands qemu-aarch64-static=qemu-user-static
             scripts/build.sh --packages aarch64 armv7
             ;;
-        init | systemd | rootless | package | vm) scripts/testbed.sh build ;;
+        init | systemd | package | vm) scripts/testbed.sh build ;;
+        rootless)
+            need_commands docker-registry=docker-registry
+            scripts/testbed.sh build
+            ;;
         sid) scripts/testbed.sh build sid ;;
     esac
 }

@@ -6,15 +6,20 @@ use std::path::{Component, Path};
 
 use crate::agent::AgentContext;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
-use crate::domain::spec::{MountSource, Spec};
+use crate::domain::spec::{MountSource, Spec, UserNamespace};
 use crate::os::file_tree::Node;
 use crate::os::projected_dir;
 use crate::os::user_namespace::IdMapping;
 
 /// Returns the mapping of IDs for a container of `spec`. May call the engine.
 pub fn id_mapping(context: &AgentContext, spec: &Spec) -> IdMapping {
-    let _ = spec;
-    context.engine.get().map(|engine| engine.id_mapping()).unwrap_or_default()
+    match context.engine.get().map(|engine| engine.id_mapping()).unwrap_or_default() {
+        // On a rootless engine, `host` means the engine's own namespace, so the mapping stays.
+        IdMapping::Remapped(_) if spec.security_context.userns == Some(UserNamespace::Host) => {
+            IdMapping::Identity
+        }
+        mapping => mapping,
+    }
 }
 
 /// Gives the container's root those writable mounts of `spec` that the agent fills: models,

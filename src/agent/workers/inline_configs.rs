@@ -18,7 +18,9 @@ use sha2::{Digest, Sha256};
 use crate::agent::credentials::secret_store::SecretStore;
 use crate::domain::ids::Token;
 use crate::domain::runtime::{EngineError, EngineErrorKind, EngineResult};
-use crate::domain::spec::{ConfigContent, InlineConfig, Mount, MountSource, WorkloadManifest};
+use crate::domain::spec::{
+    ConfigContent, InlineConfig, Mount, MountSource, Spec, UserNamespace, WorkloadManifest,
+};
 use crate::os::atomic_file;
 use crate::os::user_namespace::IdMapping;
 use crate::util::text::hex;
@@ -37,11 +39,14 @@ impl InlineConfigs {
         Self { dir: data_dir.join("configs"), secrets: secrets.clone(), lock: Mutex::new(()) }
     }
 
-    /// Returns the read-only bind mount through which a container sees `config`.
-    pub fn bind_mount(&self, config: &InlineConfig) -> Mount {
-        let path = self.path(config).display().to_string();
-        let source = MountSource::Host { path, mounted: false };
-        Mount { read_only: true, ..Mount::new(source, &config.target) }
+    /// Returns the read-only bind mounts through which a container sees the configs of `spec`.
+    pub fn bind_mounts(&self, spec: &Spec) -> Vec<Mount> {
+        let mounts = spec.configs.iter().map(|config| {
+            let path = self.path(spec, config).display().to_string();
+            let source = MountSource::Host { path, mounted: false };
+            Mount { read_only: true, ..Mount::new(source, &config.target) }
+        });
+        mounts.collect()
     }
 
     /// Writes each config file that does not exist yet, and syncs it to disk. `ids` maps the
@@ -49,8 +54,8 @@ impl InlineConfigs {
     ///
     /// # Errors
     /// `HostPath` or `SecretMissing`, so that the workload waits until the file can be written.
-    pub fn write(&self, configs: &[InlineConfig], ids: &IdMapping) -> EngineResult<()> {
-        configs.iter().try_for_each(|config| {
+    pub fn write(&self, spec: &Spec, ids: &IdMapping) -> EngineResult<()> {
+        spec.configs.iter().try_for_each(|config| {
             let value;
             let content = match &config.content {
                 ConfigContent::Text(text) => text.as_bytes(),
@@ -59,7 +64,7 @@ impl InlineConfigs {
                     value.reveal()
                 }
             };
-            self.write_one(config, content, ids).map_err(|error| {
+            self.write_one(spec, config, content, ids).map_err(|error| {
                 let dir = self.dir.display();
                 let text = format!("failed to write the config file to {dir}: {error}");
                 EngineError::new(EngineErrorKind::HostPath, "mount", &config.target, text)
@@ -67,9 +72,15 @@ impl InlineConfigs {
         })
     }
 
-    fn write_one(&self, config: &InlineConfig, content: &[u8], ids: &IdMapping) -> io::Result<()> {
+    fn write_one(
+        &self,
+        spec: &Spec,
+        config: &InlineConfig,
+        content: &[u8],
+        ids: &IdMapping,
+    ) -> io::Result<()> {
         let _lock = self.lock.lock();
-        let path = self.path(config);
+        let path = self.path(spec, config);
         if !path.is_file() {
             // The manifest sets the file's permissions, so only a private directory can prevent
             // other users on the host from reading the file.
@@ -93,8 +104,10 @@ impl InlineConfigs {
             return;
         }
         let Some(manifests) = in_use() else { return };
-        for config in manifests.iter().flat_map(|manifest| &manifest.spec.configs) {
-            unused.remove(&self.path(config));
+        for spec in manifests.iter().map(|manifest| &manifest.spec) {
+            for config in &spec.configs {
+                unused.remove(&self.path(spec, config));
+            }
         }
         for path in unused {
             if let Err(error) = fs::remove_file(&path) {
@@ -105,7 +118,8 @@ impl InlineConfigs {
 
     /// Returns the host path of `config`. Existing containers refer to this path, so the way it is
     /// computed must never change.
-    fn path(&self, InlineConfig { content, mode, uid, gid, .. }: &InlineConfig) -> PathBuf {
+    fn path(&self, spec: &Spec, config: &InlineConfig) -> PathBuf {
+        let InlineConfig { content, mode, uid, gid, .. } = config;
         // The path is visible in the engine, so it must not depend on a secret's value.
         let (kind, content) = match content {
             ConfigContent::Text(text) => ("", text.as_str()),
@@ -113,7 +127,10 @@ impl InlineConfigs {
                 (" secret", secret.version.as_ref().map_or("", Token::as_str))
             }
         };
-        let header = format!("{mode:o} {uid} {gid}{kind}\n");
+        // The same IDs can mean another owner on the host for a container that is not remapped.
+        let is_host = spec.security_context.userns == Some(UserNamespace::Host);
+        let namespace = if is_host { " host" } else { "" };
+        let header = format!("{mode:o} {uid} {gid}{kind}{namespace}\n");
         self.dir.join(hex(&Sha256::new().chain_update(header).chain_update(content).finalize()))
     }
 }

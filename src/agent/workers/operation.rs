@@ -236,7 +236,7 @@ fn write_configs(context: &AgentContext, spec: &Spec) -> EngineResult<()> {
     if spec.configs.is_empty() {
         return Ok(());
     }
-    context.inline_configs.write(&spec.configs, &file_owners::id_mapping(context, spec))
+    context.inline_configs.write(spec, &file_owners::id_mapping(context, spec))
 }
 
 /// Checks the preconditions of a new container, adds the mounts and environment variables that the
@@ -252,8 +252,8 @@ fn create(context: &AgentContext, request: &CreateRequest) -> EngineResult<Opera
     check_preconditions(context, &new.manifest.spec, &new.ports_to_check)?.add_to(&mut new);
     file_owners::hand_over_mounts(context, &new.manifest.spec)?;
     if !new.manifest.spec.configs.is_empty() {
-        let Spec { mounts, configs, .. } = &mut Arc::make_mut(&mut new.manifest).spec;
-        mounts.extend(configs.iter().map(|config| context.inline_configs.bind_mount(config)));
+        let mounts = context.inline_configs.bind_mounts(&new.manifest.spec);
+        Arc::make_mut(&mut new.manifest).spec.mounts.extend(mounts);
     }
     trust::choose_image(context, context.engine.get()?, &mut new, request)?;
     context.volume_names.record(&new.manifest.spec);

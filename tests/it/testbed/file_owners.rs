@@ -53,11 +53,16 @@ fn check_configs(guest: &Guest) {
         {"target": "/key", "secret": "key", "mode": "0400", "uid": 1000, "gid": 70},
         {"target": "/plain", "content": "text"},
     ]);
-    let app = Manifest::service("app").with("user", "1000").with("configs", configs);
-    guest.ok(&deploy_command(&[app]));
-    guest.until_running("app");
-    let show = "cat /key >/dev/null; stat -c %u:%g:%a /key /plain";
-    assert_eq!(shell(guest, "app", show), "1000:70:400\n0:0:444");
+    let app =
+        |name: &str| Manifest::service(name).with("user", "1000").with("configs", configs.clone());
+    guest.ok(&deploy_command(&[app("mapped"), app("host").with("userns", "host")]));
+    for name in ["mapped", "host"] {
+        guest.until_running(name);
+    }
+    for name in ["mapped", "host"] {
+        let show = "cat /key; stat -c %u:%g:%a /key /plain";
+        assert_eq!(shell(guest, name, show), "private\n1000:70:400\n0:0:444", "{name}");
+    }
 }
 
 fn check_created_directory_and_snapshot(guest: &Guest, parent: &str) {
