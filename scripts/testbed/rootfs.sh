@@ -9,6 +9,8 @@ GUEST_PACKAGES=(
     docker-registry skopeo busybox-static procps iproute2 curl ca-certificates
 )
 
+ROOTLESS_PACKAGES=(uidmap rootlesskit slirp4netns passt dbus-user-session libpam-systemd)
+
 # qemu comes from the guest's distribution, so its version does not depend on the host.
 VM_PACKAGES=(linux-image-cloud-amd64 initramfs-tools zstd e2fsprogs qemu-system-x86 qemu-utils)
 
@@ -30,13 +32,14 @@ debian_mirror() {
 }
 
 install_packages() {
-    local root=$BED/root
+    local root=$BED/root packages=("${GUEST_PACKAGES[@]}")
+    [ "$RELEASE" = sid ] || packages+=("${ROOTLESS_PACKAGES[@]}")
     debootstrap --variant=minbase "$RELEASE" "$root" "$(debian_mirror)"
     printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$root/usr/sbin/policy-rc.d"
     printf '%s\n' force-unsafe-io 'path-exclude=/usr/share/doc/*' 'path-exclude=/usr/share/man/*' \
         'path-exclude=/usr/share/locale/*' >"$root/etc/dpkg/dpkg.cfg.d/testbed"
     cp /etc/hosts "$root/etc/hosts"
-    in_root "apt-get install -y --no-install-recommends ${GUEST_PACKAGES[*]}; apt-get clean"
+    in_root "apt-get install -y --no-install-recommends ${packages[*]}; apt-get clean"
 }
 
 install_vm_packages() {
@@ -146,7 +149,7 @@ build() {
     # The guests need these tools also if BED was built on another machine.
     need_commands ssh=openssh-client strip=binutils pkill=procps ip=iproute2
     version=$(cat "$TOP"/scripts/{testbed/rootfs.sh,engines/image.sh} | sha256sum)
-    [ "$(cat "$BED/version" 2>/dev/null)" != "$version" ] || return 0
+    [ "$(cat "$BED/scripts.sha256" 2>/dev/null)" != "$version" ] || return 0
     [ "$(uname -m)" = x86_64 ] || die "the test beds need an x86_64 host"
     need_commands debootstrap=debootstrap mkfs.ext4=e2fsprogs
     busybox >/dev/null
@@ -161,5 +164,5 @@ build() {
         configure_network
         [ "$RELEASE" = sid ] || make_disk_image
     } >"$BED/build.log" 2>&1
-    echo "$version" >"$BED/version"
+    echo "$version" >"$BED/scripts.sha256"
 }
