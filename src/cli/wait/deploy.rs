@@ -79,12 +79,14 @@ pub(crate) fn wait_for_rollouts(
     report_failures(cx, scope, &watches)
 }
 
-/// Returns true if the workload's image is arriving, or if the agent is verifying its update and
-/// has said when that will end.
+/// Returns true if the workload's image is arriving, or if the agent is verifying its update or
+/// running its hooks and has said when that will end.
 fn has_more_time(workload: &Workload) -> bool {
     let is_downloading = workload.pull_progress.is_some_and(|pull| pull.bytes_per_second > 0);
-    let is_verifying = workload.reason == Reason::VerifyingRollout && workload.next_attempt_at > 0;
-    (is_downloading || is_verifying) && !workload.engine_unreachable
+    let waits =
+        [Reason::VerifyingRollout, Reason::RunningPostStartHook, Reason::RunningPreStopHook];
+    let has_deadline = waits.contains(&workload.reason) && workload.next_attempt_at > 0;
+    (is_downloading || has_deadline) && !workload.engine_unreachable
 }
 
 /// Prints a line for each download that has a rate or is stalled. Returns true if there is one.

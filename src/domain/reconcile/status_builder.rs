@@ -381,7 +381,8 @@ fn summarize_running(workload: &Workload, context: Context) -> StatusSummary {
     if workload.awaits_post_start() {
         let failed = workload.post_start_error().cloned().map(StatusReason::PostStartFailed);
         let reason = failed.unwrap_or(StatusReason::PostStartHooks);
-        return summary(State::PendingStarting, RuntimeState::Starting, reason);
+        return summary(State::PendingStarting, RuntimeState::Starting, reason)
+            .until(workload.hooks_time_out_at());
     }
     let running = |reason| summary(State::RunningOk, RuntimeState::Running, reason);
     if let Some(failed) = workload.failed_update().filter(|_| workload.update_in_backoff()) {

@@ -315,9 +315,9 @@ impl StatusReason {
             Self::AboutToStart { interrupted: true } => {
                 format!("interrupted; about to start again{when}").into()
             }
-            Self::PostStartHooks => "waiting for the postStart hooks".into(),
+            Self::PostStartHooks | Self::PreStopHooks if when.is_empty() => Message::default(),
+            Self::PostStartHooks => format!("the hooks time out{when}").into(),
             Self::PostStartFailed(error) => error.clone().and("stopping the container"),
-            Self::PreStopHooks if when.is_empty() => "the stop signal follows the hooks".into(),
             Self::PreStopHooks => format!("the stop signal follows{when} at the latest").into(),
             Self::StartBackOff { error, next_attempt } => {
                 error.clone().and(format!("attempt {next_attempt}{when}"))

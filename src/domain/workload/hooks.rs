@@ -213,6 +213,11 @@ impl Workload {
         self.hooks.running.as_ref().map(|running| running.id)
     }
 
+    /// Returns when the running hooks time out.
+    pub fn hooks_time_out_at(&self) -> Option<BootInstant> {
+        self.hooks.running.as_ref().map(|running| running.deadline)
+    }
+
     /// Returns the run of hooks that has exceeded its time limit, and the outcome to give it.
     pub fn overdue_hooks(&self, now: BootInstant) -> Option<(OperationId, HookOutcome)> {
         let running = self.hooks.running.as_deref().filter(|running| running.deadline <= now)?;
@@ -224,7 +229,7 @@ impl Workload {
     /// Returns the times at which hooks time out or are repeated.
     pub(super) fn hook_deadlines(&self) -> impl Iterator<Item = BootInstant> {
         let deadlines = [
-            self.hooks.running.as_ref().map(|running| running.deadline),
+            self.hooks_time_out_at(),
             self.hooks.interruptions.as_ref().map(|it| it.retry_at),
             self.delayed_stop_signal().map(|(_, at)| at),
         ];
