@@ -1,10 +1,11 @@
-//! Implements `bargee build`, which builds and delivers a Compose project's images without deploying.
+//! Implements `bargee build`, which builds and delivers images without deploying them.
 
 use crate::cli::build::deliver;
 use crate::cli::context::Context;
 use crate::cli::error::{CliError, Exit, Result};
 use crate::cli::input::InputArgs;
 use crate::cli::scope::Scope;
+use crate::compose::Selection;
 
 const HELP: &str = "\
 Runs 'docker build' or 'podman build' on this machine, for the device's architecture. Only the \
@@ -38,13 +39,14 @@ pub(crate) struct Args {
 }
 
 impl Args {
-    pub(crate) fn run(self, cx: &mut Context) -> Result {
+    pub(crate) fn run(mut self, cx: &mut Context) -> Result {
         let scope = Scope::without_node(self.cluster);
+        self.input.select(Selection { services: self.services.clone(), ..Selection::default() });
         let manifests = self.input.read(cx.io, &scope)?;
         let all = manifests.project().map_or(&[][..], |project| &project.builds[..]);
         let find = |name: &String| {
-            let message = format!("the project has no service {name} with a build section");
-            all.iter().find(|it| it.service == *name).ok_or(CliError::new(Exit::NotFound, message))
+            let message = format!("the service {name} has no build section");
+            all.iter().find(|it| it.service == *name).ok_or(CliError::new(Exit::Usage, message))
         };
         let wanted: Vec<_> = match self.services.is_empty() {
             true => all.iter().filter(|build| build.is_deployed).collect(),
