@@ -27,7 +27,7 @@ pub use convert::{Build, BuildPolicy};
 pub use files::{ReadFile, default_file_names, default_files, read_file};
 pub use load::clean_path;
 use load::{Loaded, Loader};
-pub use services::{Related, Selection, ServiceNames};
+pub use services::{Selection, ServiceNames};
 use source_map::SourceMap;
 
 /// The key of a service or a project that holds fields of a native manifest.

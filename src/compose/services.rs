@@ -8,24 +8,12 @@ use std::collections::BTreeMap;
 pub struct Selection {
     /// The named services, whose profiles become active. Empty selects all enabled services.
     pub services: Vec<String>,
-    /// The services that are selected together with the named ones.
-    pub related: Related,
+    /// True to also select the services that the named ones depend on, directly or transitively.
+    pub with_dependencies: bool,
     /// The number of replicas, by service.
     pub scale: Vec<(String, usize)>,
     /// The `pull_policy` of all services that are not always built.
     pub pull_policy: Option<&'static str>,
-}
-
-/// The services that a [`Selection`] adds to the named ones, directly or transitively.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Related {
-    /// No other services.
-    #[default]
-    None,
-    /// The services that they depend on.
-    Dependencies,
-    /// The enabled services that depend on them.
-    Dependents,
 }
 
 /// The names of all services of a Compose project, including those of inactive profiles.

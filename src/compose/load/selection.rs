@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use super::{Loader, Variables, tree};
-use crate::compose::{Input, Related, Selection};
+use crate::compose::Input;
 use crate::util::text::quoted;
 use crate::yaml::nearest::did_you_mean;
 use crate::yaml::{Entry, Node};
@@ -43,28 +43,21 @@ fn dependencies<'a>(service: &'a Node, containers: &BTreeMap<&str, &'a str>) -> 
     all
 }
 
-/// Returns the named services together with the related ones.
-fn with_related(root: &Node, selection: &Selection) -> BTreeSet<String> {
+/// Returns the services `named` together with their direct and transitive dependencies.
+fn with_dependencies(root: &Node, named: &[String]) -> BTreeSet<String> {
     let all = services(root).iter().map(|service| (service.key.as_str(), &*service.value));
     let containers: BTreeMap<_, _> = all
         .clone()
         .filter_map(|(name, service)| Some((tree::get_text(service, "container_name")?, name)))
         .collect();
-    let mut edges = BTreeMap::<&str, Vec<&str>>::new();
-    for (name, service) in all {
-        for other in dependencies(service, &containers) {
-            match selection.related {
-                Related::None => {}
-                Related::Dependencies => edges.entry(name).or_default().push(other),
-                Related::Dependents => edges.entry(other).or_default().push(name),
-            }
-        }
-    }
-    let mut pending: Vec<_> = selection.services.iter().map(String::as_str).collect();
+    let mut unvisited: BTreeMap<_, _> = all.collect();
+    let mut pending: Vec<_> = named.iter().map(String::as_str).collect();
     let mut found = BTreeSet::new();
     while let Some(name) = pending.pop() {
-        found.insert(name.to_owned());
-        pending.extend(edges.remove(name).unwrap_or_default());
+        if let Some(service) = unvisited.remove(name) {
+            found.insert(name.to_owned());
+            pending.extend(dependencies(service, &containers));
+        }
     }
     found
 }
@@ -97,9 +90,10 @@ impl Loader<'_> {
                 tree::set(Rc::make_mut(&mut entry.value), key, value);
             }
         }
-        match selection.services.is_empty() {
-            true => service_names(root).into_iter().collect(),
-            false => with_related(root, selection),
+        match selection.services.as_slice() {
+            [] => service_names(root).into_iter().collect(),
+            named if selection.with_dependencies => with_dependencies(root, named),
+            named => named.iter().cloned().collect(),
         }
     }
 

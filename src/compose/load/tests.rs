@@ -281,8 +281,8 @@ services:
 }
 
 #[test]
-fn named_services_enable_their_profiles_and_select_related_ones() {
-    use crate::compose::{Related, Selection};
+fn named_services_enable_their_profiles_and_select_their_dependencies() {
+    use crate::compose::Selection;
     let text = "
 services:
   a: {container_name: first}
@@ -290,19 +290,23 @@ services:
   c: {links: ['b:alias']}
   d: {network_mode: 'container:first', volumes_from: ['e:ro'], profiles: [p]}
   e: {profiles: [p]}";
-    let selected = |name: &str, related| {
-        let selection = Selection { services: vec![name.into()], related, ..Selection::default() };
+    let selected = |name: &str, with_dependencies| {
+        let selection =
+            Selection { services: vec![name.into()], with_dependencies, ..Selection::default() };
         let outline = crate::compose::outline(&Input { selection, ..input(&[text]) });
         outline.map(|it| it.workloads.concat().replace("myapp/", "")).ok()
     };
-    for (name, related, expected) in [
-        ("c", Related::None, Some("c")),
-        ("c", Related::Dependencies, Some("abc")),
-        ("d", Related::Dependencies, Some("ade")),
-        ("a", Related::Dependents, Some("abc")),
-        ("x", Related::None, None),
+    for (name, with_dependencies, expected) in [
+        ("c", false, Some("c")),
+        ("c", true, Some("abc")),
+        ("d", true, Some("ade")),
+        ("x", false, None),
     ] {
-        assert_eq!(selected(name, related).as_deref(), expected, "{name} {related:?}");
+        assert_eq!(
+            selected(name, with_dependencies).as_deref(),
+            expected,
+            "{name} {with_dependencies}"
+        );
     }
 }
 

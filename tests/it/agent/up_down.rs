@@ -49,13 +49,13 @@ fn names(device: &Device) -> String {
 }
 
 #[test]
-fn up_and_down_act_on_the_named_services_and_the_related_ones() {
+fn up_and_down_act_on_the_named_services_and_up_on_their_dependencies() {
     let device = project(&[("db", ""), ("web", "depends_on: [db]"), ("tool", "profiles: [debug]")]);
     for (line, expected) in [
         ("up -d --no-deps web", "web"),
         ("up -d web", "db web"),
         ("up -d tool", "db tool web"),
-        ("down db", "tool"),
+        ("down db", "tool web"),
         ("up -d --remove-orphans", "db tool web"),
         ("down --remove-orphans", "tool"),
         ("down tool", ""),

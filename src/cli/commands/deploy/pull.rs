@@ -8,7 +8,7 @@ use crate::cli::context::Context;
 use crate::cli::error::{CliError, ErrorCollector, Exit, Result};
 use crate::cli::input::InputArgs;
 use crate::cli::scope::Scope;
-use crate::compose::{Related, Selection};
+use crate::compose::Selection;
 use crate::domain::spec::PullPolicy;
 use crate::limits;
 
@@ -35,8 +35,8 @@ pub(crate) struct Args {
 
 impl Args {
     pub(crate) fn run(mut self, cx: &mut Context) -> Result {
-        let related = if self.include_deps { Related::Dependencies } else { Related::None };
-        self.input.select(Selection { services: self.services, related, ..Selection::default() });
+        let (services, with_dependencies) = (self.services, self.include_deps);
+        self.input.select(Selection { services, with_dependencies, ..Selection::default() });
         let scope = Scope::default();
         let manifests = self.input.read(cx.io, &scope)?;
         manifests.validate(cx.io, &scope, None)?;

@@ -22,7 +22,7 @@ use crate::cli::output::Format;
 use crate::cli::scope::{PlacementArgs, RolloutArgs, Scope};
 use crate::cli::wait::deploy::wait_for_rollouts;
 use crate::cli::wait::rollout::WaitFor;
-use crate::compose::{Project, Related, Selection};
+use crate::compose::{Project, Selection};
 use crate::domain::time::Millis;
 use crate::os::signal::{self, SIGINT, SIGTERM};
 use crate::os::thread;
@@ -113,7 +113,7 @@ impl Args {
         let scope = self.placement.scope();
         self.input.select(Selection {
             services: self.services,
-            related: if self.no_deps { Related::None } else { Related::Dependencies },
+            with_dependencies: !self.no_deps,
             scale: self.scale,
             pull_policy: match self.pull {
                 Some(Pull::Missing) => Some("missing"),

@@ -10,7 +10,7 @@ use crate::cli::input::{Contents, InputArgs};
 use crate::cli::project::Membership;
 use crate::cli::scope::Scope;
 use crate::cli::{compose_checks, text, volumes};
-use crate::compose::{Related, Selection};
+use crate::compose::Selection;
 
 const HELP: &str = "\
 Dependent workloads are removed first. Registries, models and other objects in the files are kept. \
@@ -42,8 +42,8 @@ pub(crate) struct Args {
 }
 
 const DOWN_HELP: &str = "\
-Removes the named services and those that depend on them, or all enabled services, dependents \
-first. Add --profile '*' to include the services of all profiles.
+Removes the named services, or all enabled ones, dependents first. Other workloads that depend on \
+them keep running. Add --profile '*' to include the services of all profiles.
 
 --volumes also deletes the services' named volumes, unless they are external or still in use. With \
 --cluster, it deletes only the volumes that images declare.
@@ -75,7 +75,7 @@ pub(crate) struct DownArgs {
 impl DownArgs {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let Self { services, mut input, volumes, remove_orphans, cluster } = self;
-        input.select(Selection { services, related: Related::Dependents, ..Selection::default() });
+        input.select(Selection { services, ..Selection::default() });
         let args = Args { input, volumes, ignore_not_found: false, cluster };
         args.run_as(cx, Form::Down { remove_orphans })
     }
@@ -119,8 +119,8 @@ impl Args {
                 .filter(|it| services.contains(&it.key()) || !keys.contains(&it.key()));
             compose_checks::reject_other_project(&project, own)?;
         }
-        let order = stages::plan(&existing, &[], Action::Remove).into_iter().flatten();
-        let names: Vec<_> = order.map(|target| target.name).collect();
+        let stages = stages::plan(&existing, &[], Action::Remove);
+        let names: Vec<_> = stages.iter().flatten().map(|target| target.name.clone()).collect();
         let mut errors = ErrorCollector::new(cx.io.stderr_style());
         if !self.ignore_not_found {
             // Like `docker compose down`, skip the services that are not deployed.
@@ -137,7 +137,12 @@ impl Args {
         if names.is_empty() && cx.format.is_structured() {
             cx.print_data(&List::<Task> { items: Vec::new() })?;
         }
-        let removed = if names.is_empty() { Ok(()) } else { self.remove(cx, names, scope) };
+        let removed = match form {
+            _ if names.is_empty() => Ok(()),
+            Form::Delete => self.removal(names, scope, false).run(cx),
+            // Other dependents must not hold up the removal, so the order is up to the CLI.
+            Form::Down { .. } => self.removal(names, scope, true).run_stages(cx, &stages),
+        };
         if !self.cluster {
             let mut remaining = volumes::left_behind(cx, &existing);
             if self.volumes && form != Form::Delete {
@@ -164,9 +169,9 @@ impl Args {
         removed.and(errors.finish())
     }
 
-    fn remove(&self, cx: &mut Context, names: Vec<String>, scope: Scope) -> Result {
+    fn removal(&self, names: Vec<String>, scope: Scope, force: bool) -> Command {
         let (targets, application) = (Targets { names, no_wait: false }, ApplicationArg::default());
         let targets = ScopedTargets { targets, application, scope };
-        Command::Rm { targets, cascade: false, force: false, volumes: self.volumes }.run(cx)
+        Command::Rm { targets, cascade: false, force, volumes: self.volumes }
     }
 }
