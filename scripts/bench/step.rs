@@ -540,7 +540,7 @@ fn container_summary(record: &WorkloadRecord) -> ContainerSummary {
         spec_hash: current.spec_hash.clone(),
         store: StoreId::new(STORE),
         node: "bench".to_owned(),
-        network_owner: None,
+        namespace_owners: Default::default(),
         gpus: Box::default(),
     };
     let id = current.id.clone().expect("every container here has an id");
@@ -569,7 +569,7 @@ fn deep_copy(listed: &ContainerSummary) -> ContainerSummary {
         spec_hash: SpecHash::new(tags.spec_hash.as_str()),
         store: StoreId::new(tags.store.as_str()),
         node: tags.node.clone(),
-        network_owner: None,
+        namespace_owners: Default::default(),
         gpus: Box::default(),
         ..*tags
     };
