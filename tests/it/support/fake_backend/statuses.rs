@@ -20,7 +20,6 @@ pub fn view(application: &str, name: &str, uid: &str) -> WorkloadStatus {
     let key = WorkloadKey { application: label(application), name: label(name) };
     let manifest = format!(r#"{{"kind":"Workload","metadata":{{"name":"{name}"}}}}"#);
     WorkloadStatus {
-        cron: None,
         uid: Uid::new(uid),
         manifest: Arc::new(WorkloadManifest {
             key,
