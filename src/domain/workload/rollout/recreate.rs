@@ -121,8 +121,11 @@ impl Workload {
         let has_stale_links = self.details(slot).is_some_and(|details| details.has_linked_devices);
         let differs =
             (has_run || failed) && (loses_tmpfs_mode || has_stale_binding || has_stale_links);
+        // A scheduled job's container may wait for days. A reboot ends its pod on containerd, and a
+        // power cut can destroy files that the engine has not synced.
+        let predates_boot = self.cron().is_some() && !has_run && self.has_rebooted(context);
         let keeps_failing = slot == Slot::Current && self.has_failed_too_many_restarts();
-        (differs || keeps_failing || self.has_lost_namespace(slot))
+        (differs || predates_boot || keeps_failing || self.has_lost_namespace(slot))
             && self.revision_of(container).is_some()
     }
 
