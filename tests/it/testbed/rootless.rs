@@ -73,14 +73,16 @@ fn life_cycle_needs_no_settings() {
     guest.ok_as_root("curl -sf --retry 200 --retry-delay 1 --retry-all-errors 127.0.0.1:8080/text");
     guest.until_running("from-file");
 
+    guest.ok(&format!("bargee rm web && rm {directory}/a.yaml"));
+    let list = format!("{} ps -aq", guest.engine.name());
+    guest.until(|| Some(guest.ok(&list)).filter(|ids| !ids.is_empty()).map_or(Ok(()), Err));
+
+    // This comes last, because without lingering the services may stop between two commands.
     assert_eq!(doctor_result(&guest, "subuid"), "ok");
     assert_eq!(doctor_result(&guest, "linger"), "ok");
     guest.ok_as_root("rm /var/lib/systemd/linger/alice");
     assert_eq!(doctor_result(&guest, "linger"), "warning");
 
-    guest.ok(&format!("bargee rm web && rm {directory}/a.yaml"));
-    let list = format!("{} ps -aq", guest.engine.name());
-    guest.until(|| Some(guest.ok(&list)).filter(|ids| !ids.is_empty()).map_or(Ok(()), Err));
     guest.ok("/opt/scripts/install.sh --user --uninstall --purge");
     assert_eq!(
         guest.ok("find ~/.config ~/.local -maxdepth 4 -name 'bargee*' -not -path \
