@@ -5277,6 +5277,35 @@ components:
       required:
         - id
         - token
+    Cron:
+      description: The schedule and the runs of a scheduled job.
+      type: object
+      properties:
+        lastRunAt:
+          description: When the last run that has ended started.
+          type: integer
+          format: uint64
+          minimum: 0
+        lastRunSucceeded:
+          description: Whether that run succeeded. Omitted until a run has ended.
+          type: boolean
+        nextRunAt:
+          description: >-
+            The next scheduled time. Omitted while the job is stopped or the device's clock
+            is not set.
+          type: integer
+          format: uint64
+          minimum: 0
+        schedule:
+          description: The cron expression, such as `30 2 * * *`.
+          type: string
+        timeZone:
+          description: The IANA name of the schedule's time zone.
+          type: string
+      additionalProperties: false
+      required:
+        - schedule
+        - timeZone
     Dependency:
       description: One dependency of a workload, with its current state.
       type: object
@@ -5303,6 +5332,9 @@ components:
           type: string
         nodeDown:
           description: Whether the dependency is on another node of the cluster, and that node is down.
+          type: boolean
+        optional:
+          description: "Whether the dependency has `required: false`."
           type: boolean
         since:
           description: When the agent saw the dependency enter its current state, in Unix milliseconds.
@@ -5342,6 +5374,7 @@ components:
         - WaitingForNode
         - Ready
         - Completed
+        - Scheduled
         - Stopped
         - RolledBack
         - UpdateFailed
@@ -5802,6 +5835,39 @@ components:
         - tags
         - size
         - usedBy
+    ImageLayers:
+      description: >-
+        What a client needs to know to build an image for the device, and to upload
+        only its new layers.
+      type: object
+      properties:
+        id:
+          description: The ID of the image that has the requested name. Omitted if there is none.
+          type: string
+        images:
+          description: >-
+            The diff IDs of each image on the device, lowest layer first. An upload may
+            leave out the leading layers that it shares with one of these images.
+          type: array
+          items:
+            type: array
+            items:
+              type: string
+        platform:
+          description: The device's platform, such as `linux/arm64`.
+          type: string
+        received:
+          description: >-
+            The diff IDs of the layers that an unfinished upload has left. They may be left
+            out too.
+          type: array
+          items:
+            type: string
+      additionalProperties: false
+      required:
+        - platform
+        - images
+        - received
     InitBody:
       description: The body of a request to create a cluster.
       type: object
@@ -6732,6 +6798,9 @@ components:
         - `ImageNotTrusted`: The device's `images.trust` refuses the image. A previous generation keeps running.
         - `ContainerCreating`: The engine is creating the container.
         - `ContainerStarting`: The engine is starting the container.
+        - `RunningPostStartHook`: The container has started, and is not ready until its `postStart` hooks have succeeded.
+        - `PostStartHookError`: A `postStart` hook failed, so the container is or was stopped.
+        - `RunningPreStopHook`: The container's `preStop` hooks are running, and the stop signal follows them.
         - `StartBackOff`: Another kind of attempt failed and will be retried.
         - `SpecRejected`: The engine rejected the spec repeatedly, and the agent gave up.
         - `Running`: The container is running.
@@ -6744,6 +6813,8 @@ components:
         - `CrashLoopBackOff`: The container exited and is restarted at `nextAttemptAt`.
         - `BackoffLimitExceeded`: The container is in a crash loop, and the agent gave up.
         - `OOMKilled`: The kernel killed the container because it ran out of memory.
+        - `Scheduled`: A scheduled job waits for its next run, and its last one has not failed.
+        - `WaitingForClock`: A scheduled job does not run, because the device's clock is not set.
         - `Completed`: The container exited with code 0 and is not restarted.
         - `Error`: The container exited with another code and is not restarted.
         - `ContainerLost`: The container or its process disappeared.
@@ -6790,6 +6861,9 @@ components:
         - ImageNotTrusted
         - ContainerCreating
         - ContainerStarting
+        - RunningPostStartHook
+        - PostStartHookError
+        - RunningPreStopHook
         - StartBackOff
         - SpecRejected
         - Running
@@ -6802,6 +6876,8 @@ components:
         - CrashLoopBackOff
         - BackoffLimitExceeded
         - OOMKilled
+        - Scheduled
+        - WaitingForClock
         - Completed
         - Error
         - ContainerLost
@@ -7399,6 +7475,10 @@ components:
           type: integer
           format: uint64
           minimum: 0
+        exitCode:
+          description: The exit code, if the container has exited without being asked to.
+          type: integer
+          format: int32
         from:
           description: >-
             The workload's state before the transition, such as `Pending(Starting)`.
@@ -7579,6 +7659,10 @@ components:
           type: integer
           format: uint64
           minimum: 0
+        cron:
+          description: The schedule and the runs of a scheduled job.
+          allOf:
+            - $ref: "#/components/schemas/Cron"
         dependencies:
           description: The workload's dependencies and their current states.
           type: array
