@@ -36,6 +36,11 @@ fn files_get_the_owners_of_userns_remap() {
     check_writable_model(&guest, "/var/lib/bargee");
 }
 
+/// Returns a service on its own network, because a remapped container cannot use the host's.
+fn service(name: &str) -> Manifest {
+    Manifest::service(name).bridged()
+}
+
 fn shell(guest: &Guest, workload: &str, line: &str) -> String {
     guest.ok(&format!("bargee exec {workload} -- sh -ec '{line}'"))
 }
@@ -53,8 +58,7 @@ fn check_configs(guest: &Guest) {
         {"target": "/key", "secret": "key", "mode": "0400", "uid": 1000, "gid": 70},
         {"target": "/plain", "content": "text"},
     ]);
-    let app =
-        |name: &str| Manifest::service(name).with("user", "1000").with("configs", configs.clone());
+    let app = |name: &str| service(name).with("user", "1000").with("configs", configs.clone());
     guest.ok(&deploy_command(&[app("mapped"), app("host").with("userns", "host")]));
     for name in ["mapped", "host"] {
         guest.until_running(name);
@@ -68,6 +72,7 @@ fn check_configs(guest: &Guest) {
 fn check_created_directory_and_snapshot(guest: &Guest, parent: &str) {
     let version = |manifest: Manifest| {
         let manifest = manifest
+            .bridged()
             .with("volumes", json!([format!("{parent}/new/db:/db:create"), "wal:/wal"]))
             .with("update.snapshot", json!(["/db", "/wal"]));
         deploy_command(&[manifest])
@@ -103,7 +108,7 @@ fn check_writable_model(guest: &Guest, data_dir: &str) {
     until_output(guest, &format!("curl -s {}/v2/", registry.host), "{}");
 
     let mount = json!({"bindPath": "/models", "permissions": "rw", "items": [{"name": "m"}]});
-    let workload = Manifest::to_yaml(&[Manifest::service("ai").with("models", mount)]);
+    let workload = Manifest::to_yaml(&[service("ai").with("models", mount)]);
     for tag in ["1", "2"] {
         let model = model_manifests(&registry.host, "m", tag);
         guest.ok(&format!("bargee deploy -f - <<'END'\n{model}{workload}END"));
