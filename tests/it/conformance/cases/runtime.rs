@@ -107,13 +107,14 @@ pub fn passes_annotations_to_the_runtime(engine: &EngineUnderTest) {
     {
         return;
     }
-    // The container's parent, a shim or conmon, has the runtime's bundle as its working directory
-    // or as the value of `-b`.
-    let parent = parent_pid(inspect_existing(engine, &run(engine, &new)).pid.try_into().unwrap());
-    let arguments = std::fs::read_to_string(format!("/proc/{parent}/cmdline")).unwrap();
-    let bundle = arguments.split('\0').skip_while(|argument| *argument != "-b").nth(1);
-    let bundle =
-        bundle.map_or(format!("/proc/{parent}/cwd"), |it| format!("/proc/{parent}/root{it}"));
+    // conmon gets the runtime's bundle with `-b`. A shim runs in the bundle, or in that of the pod.
+    let details = inspect_existing(engine, &run(engine, &new));
+    let parent = format!("/proc/{}", parent_pid(details.pid.try_into().unwrap()));
+    let arguments = std::fs::read_to_string(format!("{parent}/cmdline")).unwrap();
+    let bundle = match arguments.split('\0').skip_while(|argument| *argument != "-b").nth(1) {
+        Some(path) => format!("{parent}/root{path}"),
+        None => format!("{parent}/cwd/../{}", details.id.as_str()),
+    };
     let config = std::fs::read(format!("{bundle}/config.json")).unwrap();
     let config: serde_json::Value = serde_json::from_slice(&config).unwrap();
     assert_eq!(config["annotations"]["com.example.tier"], "a=b");
