@@ -74,8 +74,10 @@ impl Builder {
             (Self::Podman, _) => {
                 // Podman adds to an existing list, which would then have old images too.
                 let list = format!("localhost/bargee-build:{}", std::process::id());
-                let output = [format!("--manifest={list}")];
-                let built = self.run_build(build, platforms, &[options, &output[..]].concat());
+                let options = [options, &[format!("--manifest={list}")]].concat();
+                // If Podman 4 builds several platforms at once, some may be missing from the list.
+                let built =
+                    platforms.chunks(1).try_for_each(|it| self.run_build(build, it, &options));
                 let pushed = built.and_then(|()| {
                     names(build).try_for_each(|name| {
                         push(&["manifest", "push", "--all", &list, &format!("docker://{name}")])
