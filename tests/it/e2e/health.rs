@@ -252,10 +252,10 @@ fn deploy_waits_for_health_and_names_unhealthy_workloads() {
     let output = agent.deploy_with(&["--wait"], std::slice::from_ref(&soon));
     output.expect(0, &["deploy"]);
     assert_eq!(agent.workload("soon").health, Some(wire::Health::Healthy));
-    let output = agent.deploy_with(&["--wait=10s"], &[soon, never]);
+    let output = agent.deploy_with(&["--wait"], &[soon, never]);
     assert_eq!(output.code, 1, "{output:?}");
-    let expected_error = "timed out after 10s waiting for default/never: Running (unhealthy): \
-                          unhealthy: exitCode=1 output=still broken";
+    let expected_error =
+        "error: default/never: Running (unhealthy): unhealthy: exitCode=1 output=still broken";
     assert!(output.err.contains(expected_error), "{}", output.err);
     assert!(
         !output.err.contains("for default/soon") && !output.err.contains("error: default/soon"),
