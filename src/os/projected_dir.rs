@@ -113,12 +113,15 @@ pub fn update(
     Ok(is_new)
 }
 
+/// Gives the tree or link at `staging` the owner of `dir`, if the agent is root.
 fn inherit_owner(dir: &Path, staging: &Path) -> io::Result<()> {
     let metadata = dir.metadata()?;
     if metadata.uid() == 0 || !geteuid().is_root() {
         return Ok(());
     }
-    Node::open(&staging.canonicalize()?)?.hand_over((metadata.uid(), metadata.gid()))
+    let (parent, name) =
+        staging.parent().zip(staging.file_name()).ok_or(ErrorKind::InvalidInput)?;
+    Node::open(&parent.canonicalize()?)?.child(name)?.hand_over((metadata.uid(), metadata.gid()))
 }
 
 /// Takes back `dir` if a container of a rootless engine has given it to another user, so that the
@@ -251,6 +254,7 @@ fn staging_path(dir: &Path) -> io::Result<PathBuf> {
 fn replace_link(link: &Path, target: &Path, staging: &Path) -> io::Result<()> {
     remove(staging)?;
     symlink(target, staging)?;
+    inherit_owner(link.parent().unwrap_or(link), staging)?;
     if is_real_directory(link) {
         set_aside(link)?;
     }

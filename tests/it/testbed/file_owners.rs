@@ -115,7 +115,7 @@ fn check_writable_model(guest: &Guest, data_dir: &str) {
         until_output(guest, "bargee exec ai -- cat /models/m/weights", tag);
         // An image's entry point may give the files to another user. That must hinder neither an
         // update nor the removal.
-        shell(guest, "ai", "echo x >/models/m/weights; touch /models/a; chown -hR 70 /models");
+        shell(guest, "ai", "cd /models; touch a m/weights; chown -h 70 . ..data; chown -R 70 m/");
     }
     guest.ok("bargee rm ai");
     let leftovers = format!("cd {data_dir}/catalog && find mounts trash | xargs");
