@@ -49,7 +49,27 @@ impl Builder {
     pub(super) fn build(self, build: &Build, platforms: &[String], options: &[String]) -> Result {
         let mut output = tag_options(build);
         output.extend((self == Self::Buildx).then(|| "--load".to_owned()));
-        self.run_build(build, platforms, &[options, &output[..]].concat())
+        self.run_build(build, platforms, &[options, &output[..]].concat())?;
+        let image = normalize(&build.image);
+        self.verify(
+            build,
+            platforms,
+            &["image", "inspect", "--format={{json .Architecture}}", &image],
+        )
+    }
+
+    /// Fails unless the JSON output of `inspect` names the architecture of each platform. For an
+    /// image `FROM scratch`, the cache of Podman 4.3 can supply a build for another one.
+    fn verify(self, build: &Build, platforms: &[String], inspect: &[&str]) -> Result {
+        let Some(json) = self.query(inspect) else { return Ok(()) };
+        let mut architectures = platforms.iter().filter_map(|platform| platform.split('/').nth(1));
+        let Some(missing) = architectures.find(|it| !json.contains(&format!("\"{it}\""))) else {
+            return Ok(());
+        };
+        let (service, program) = (&build.service, self.program());
+        let message = format!("failed to build {service}: {program} made no image for {missing}");
+        Err(CliError::failed(message)
+            .with_hint("check that the base image has this architecture, or set build.no_cache"))
     }
 
     /// Builds an image, and pushes it under each of its names.
@@ -75,10 +95,8 @@ impl Builder {
                 // Podman adds to an existing list, which would then have old images too.
                 let list = format!("localhost/bargee-build:{}", std::process::id());
                 let options = [options, &[format!("--manifest={list}")]].concat();
-                // If Podman 4 builds several platforms at once, some may be missing from the list.
-                let built =
-                    platforms.chunks(1).try_for_each(|it| self.run_build(build, it, &options));
-                let pushed = built.and_then(|()| {
+                let pushed = self.run_build(build, platforms, &options).and_then(|()| {
+                    self.verify(build, platforms, &["manifest", "inspect", &list])?;
                     names(build).try_for_each(|name| {
                         push(&["manifest", "push", "--all", &list, &format!("docker://{name}")])
                     })
