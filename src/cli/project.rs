@@ -58,7 +58,7 @@ fn service_of<'a>(workload: &'a Workload, names: &ServiceNames) -> Option<&'a st
 /// replicas. Other names are unchanged, and so are all names if the project cannot be read.
 pub(crate) fn resolve(cx: &mut Context, scope: &Scope, names: &[String]) -> Result<Vec<String>> {
     let has_bare_name = names.iter().any(|name| !name.contains('/'));
-    let Some(project) = has_bare_name.then(|| current_project(cx.io)).flatten() else {
+    let Some(project) = has_bare_name.then(|| read_project(current_input(cx.io))).flatten() else {
         return Ok(names.to_vec());
     };
     let workloads = scope.list(cx).map_err(|error| scope.error(error))?;
@@ -96,13 +96,30 @@ pub(crate) fn resolve_one(cx: &mut Context, scope: &Scope, name: &str) -> Result
     Ok(keys.remove(0))
 }
 
-fn current_project(io: &Io) -> Option<ServiceNames> {
+/// Fails for a bare name in the directory of a project that cannot be read, where the name could
+/// resolve to another application's workload. Commands that change a workload call this first.
+pub(crate) fn reject_unresolvable(io: &Io, names: &[String]) -> Result {
+    let Some(name) = names.iter().find(|name| !name.contains('/')) else { return Ok(()) };
+    let input = current_input(io);
+    if !input.find_files().iter().any(|path| path.exists()) || read_project(input).is_some() {
+        return Ok(());
+    }
+    let message = format!("failed to resolve '{name}': the current Compose project cannot be read");
+    Err(CliError::failed(message)
+        .with_hint("run `bargee validate` to see why, or name the workload as APPLICATION/NAME"))
+}
+
+fn current_input(io: &Io) -> compose::Input {
     let mut input = compose::Input {
         environment: io.env.iter().cloned().collect(),
         profiles: vec!["*".to_owned()],
         ..Default::default()
     };
     input.use_env_files_variable();
+    input
+}
+
+fn read_project(mut input: compose::Input) -> Option<ServiceNames> {
     for path in input.find_files() {
         let text = String::from_utf8(compose::read_file(&path).ok()?).ok()?;
         input.files.push((path.display().to_string(), text));

@@ -78,6 +78,7 @@ pub(crate) struct Args {
 impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         // As in Compose, a scaled service stands for its first replica.
+        project::reject_unresolvable(cx.io, std::slice::from_ref(&self.name))?;
         let names = project::resolve(cx, &self.scope, std::slice::from_ref(&self.name))?;
         let path = format!("{}/exec/sessions", workload_path(&names[0]));
         let scope = &self.scope;

@@ -189,6 +189,7 @@ impl RollbackArgs {
         name: &str,
         overcommit: bool,
     ) -> Result {
+        project::reject_unresolvable(cx.io, &[name.to_owned()])?;
         let name = &project::resolve_one(cx, scope, name)?;
         let hint = match self.to {
             Some(_) => history_hint(scope, name),

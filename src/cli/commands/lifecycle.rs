@@ -174,6 +174,7 @@ impl Command {
         let (Targets { names, .. }, scope) = self.targets();
         let application = self.scoped().map(|it| it.application.clone()).unwrap_or_default();
         let names: Vec<_> = names.iter().map(|name| application.qualify(name)).collect();
+        project::reject_unresolvable(cx.io, &names)?;
         let mut names = project::resolve(cx, &scope, &names)?;
         // Skip duplicate workload names, because a second request for the same workload would
         // supersede the first.

@@ -99,6 +99,7 @@ impl TargetArgs {
         match (&self.name, self.application.name()) {
             (Some(name), _) => {
                 let name = self.application.qualify(name);
+                project::reject_unresolvable(cx.io, std::slice::from_ref(&name))?;
                 project::resolve_one(cx, &Scope::without_node(true), &name).map(Target::Workload)
             }
             (None, Some(application)) => Ok(Target::Application(application.to_owned())),

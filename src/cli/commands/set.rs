@@ -90,6 +90,7 @@ impl Args {
     pub(crate) fn run(self, cx: &mut Context) -> Result {
         let body = serde_json::to_vec(&self.resources).map_err(std::io::Error::from)?;
         let scope = Scope::without_node(self.cluster);
+        project::reject_unresolvable(cx.io, std::slice::from_ref(&self.name))?;
         let name = project::resolve_one(cx, &scope, &self.name)?;
         let result = cx.post(&scope.path(&format!("{}/set", workload_path(&name))), &body);
         let applied: Applied = result.map_err(|error| match error {

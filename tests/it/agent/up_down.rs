@@ -114,6 +114,11 @@ fn bare_name_means_the_replicas_of_the_projects_service() {
     assert_eq!(run(&device, "history web").code, 5);
     write(&device, "compose.yaml", "services: [");
     assert_eq!(ok(&device, "ps -q web"), "default/web\n");
+    for line in ["rm web", "stop web", "set web --pids 9", "rollback web", "exec web -- true"] {
+        let output = run(&device, line);
+        assert!(output.code == 1 && output.err.contains("bargee validate"), "{line}: {output:?}");
+    }
+    ok(&device, "stop default/web");
 }
 
 #[test]
