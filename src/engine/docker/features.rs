@@ -1,11 +1,13 @@
-//! Rejects manifest fields that the installed version of Docker or Podman would silently ignore.
+//! Rejects manifest fields that Docker or Podman would silently ignore, because the engine is too
+//! old or lacks a cgroup controller.
 
 use super::version::ApiVersion;
+use super::wire::Info;
 use super::{Docker, Flavor};
 use crate::domain::protocol::NewContainer;
 use crate::domain::runtime::EngineErrorKind::InvalidSpec;
 use crate::domain::runtime::{EngineError, EngineResult};
-use crate::domain::spec::Spec;
+use crate::domain::spec::{Resources, Spec};
 
 /// A manifest field that needs a minimum version of one engine.
 struct Feature {
@@ -77,7 +79,74 @@ const FEATURES: &[Feature] = &[
     },
 ];
 
+/// A resource limit that needs a cgroup controller.
+#[derive(Debug)]
+pub(super) struct Limit {
+    field: &'static str,
+    is_supported: fn(&Info) -> Option<bool>,
+    is_used: fn(&Resources) -> bool,
+}
+
+const LIMITS: &[Limit] = &[
+    Limit {
+        field: "resources.memory or resources.memoryReservation",
+        is_supported: |info| info.memory_limit,
+        is_used: |it| it.memory_bytes.or(it.memory_reservation_bytes).is_some(),
+    },
+    Limit {
+        field: "resources.cpus",
+        is_supported: |info| info.cpu_cfs_quota,
+        is_used: |it| it.cpus_milli.is_some(),
+    },
+    Limit {
+        field: "resources.cpuShares",
+        is_supported: |info| info.cpu_shares,
+        is_used: |it| it.cpu_shares.is_some(),
+    },
+    Limit {
+        field: "resources.cpuset or any workload's resources.cpuBind",
+        is_supported: |info| info.cpuset,
+        is_used: |it| it.cpuset.is_some(),
+    },
+    Limit {
+        field: "resources.pids",
+        is_supported: |info| info.pids_limit,
+        is_used: |it| it.pids.is_some(),
+    },
+];
+
 impl Docker {
+    /// Remembers the limits that Docker would drop. Podman's `info` is wrong with cgroup v2, where
+    /// Podman fails to start such a container anyway.
+    pub(super) fn update_unsupported_limits(&self, info: &Info) {
+        if !self.is_podman() {
+            let limits = LIMITS.iter().filter(|limit| (limit.is_supported)(info) == Some(false));
+            *self.unsupported_limits.lock() = limits.collect();
+        }
+    }
+
+    /// Checks that the engine can enforce `resources`. `call` and `container` are for the error.
+    ///
+    /// # Errors
+    /// `InvalidSpec` if the engine has reported that it lacks a cgroup controller.
+    pub(super) fn check_limits(
+        &self,
+        resources: &Resources,
+        call: &'static str,
+        container: &str,
+    ) -> EngineResult<()> {
+        let unsupported = self.unsupported_limits.lock();
+        let Some(Limit { field, .. }) = unsupported.iter().find(|it| (it.is_used)(resources))
+        else {
+            return Ok(());
+        };
+        let message = format!(
+            "{field} needs a cgroup controller that Docker lacks; run `bargee doctor`, or remove \
+             the limit"
+        );
+        Err(EngineError::new(InvalidSpec, call, container, message))
+    }
+
     /// Checks that the engine version supports every manifest field of the container `new`. Returns
     /// the minimum Docker API version for the create request, if the manifest requires one.
     ///

@@ -96,6 +96,8 @@ pub struct Docker {
     pub(super) image_directory: Mutex<PathBuf>,
     /// `None` until the engine has reported it.
     id_mapping: Mutex<Option<IdMapping>>,
+    /// The resource limits that the engine last reported as unsupported.
+    unsupported_limits: Mutex<Vec<&'static features::Limit>>,
 }
 
 impl Docker {
@@ -113,6 +115,7 @@ impl Docker {
             data_root: Mutex::default(),
             image_directory: Mutex::default(),
             id_mapping: Mutex::default(),
+            unsupported_limits: Mutex::default(),
         }
     }
 
@@ -161,6 +164,7 @@ impl Docker {
                     let image_directory = self.find_image_directory(info);
                     *self.image_directory.lock() = image_directory;
                     self.update_id_mapping(info);
+                    self.update_unsupported_limits(info);
                 }
                 Ok(info.and_then(|info| match self.transport.flavor {
                     Flavor::Docker => info.identity(),
@@ -278,6 +282,7 @@ impl Docker {
 
     pub(super) fn create(&self, new: &NewContainer) -> EngineResult<ContainerId> {
         let min_version = self.check_features(new)?;
+        self.check_limits(&new.manifest.spec.resources, "create container", new.name.as_str())?;
         self.ensure_networks(new).map_err(|error| self.detect_stale_state(error))?;
         let is_podman = self.is_podman();
         if is_podman {

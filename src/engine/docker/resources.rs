@@ -153,6 +153,7 @@ impl Docker {
         id: &ContainerId,
         limits: &ResourceUpdate,
     ) -> EngineResult<()> {
+        self.check_limits(&limits.to, "limit container", id.as_str())?;
         let prefix = if self.is_podman() { "/libpod" } else { "" };
         let target = format!("{prefix}{}/update", url::container(id.as_str()));
         // For a resource limit update, Podman returns 409 if the container is not running. Docker

@@ -312,6 +312,17 @@ pub(super) struct Info {
     /// Features such as `name=rootless`.
     #[serde(deserialize_with = "lenient")]
     pub security_options: Vec<String>,
+    // These say whether the engine has the cgroup controller for a resource limit.
+    #[serde(deserialize_with = "lenient")]
+    pub memory_limit: Option<bool>,
+    #[serde(deserialize_with = "lenient")]
+    pub cpu_cfs_quota: Option<bool>,
+    #[serde(rename = "CPUShares", deserialize_with = "lenient")]
+    pub cpu_shares: Option<bool>,
+    #[serde(rename = "CPUSet", deserialize_with = "lenient")]
+    pub cpuset: Option<bool>,
+    #[serde(deserialize_with = "lenient")]
+    pub pids_limit: Option<bool>,
 }
 
 /// The containerd that Docker uses.

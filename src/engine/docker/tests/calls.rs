@@ -118,6 +118,24 @@ fn serve_create(request: &StubRequest, stream: &mut UnixStream) -> AfterResponse
 }
 
 #[test]
+fn limit_that_docker_would_drop_is_rejected() {
+    let (_server, docker) = engine(LONG_TIMEOUTS, |request, stream| {
+        if request.line.ends_with("/info") {
+            return send_response(stream, 200, r#"{"MemoryLimit":true,"CPUSet":false}"#);
+        }
+        serve_create(request, stream)
+    });
+    docker.identity().unwrap();
+    assert_eq!(docker.create(&full_container()).unwrap_err().kind, EngineErrorKind::InvalidSpec);
+    let update = |from, to| {
+        let update = crate::domain::record::ResourceUpdate { from, to };
+        docker.update_resources(&ContainerId::new("c1"), &update).map_err(|error| error.kind)
+    };
+    assert_eq!(update(Resources::default(), full_resources()), Err(EngineErrorKind::InvalidSpec));
+    assert_eq!(update(full_resources(), Resources { cpuset: None, ..full_resources() }), Ok(()));
+}
+
+#[test]
 fn concurrent_creates_create_the_network_once() {
     let (server, docker) = engine(LONG_TIMEOUTS, serve_create);
     docker.ping().unwrap();
