@@ -267,7 +267,7 @@ impl PullProgress {
 }
 
 impl Transition {
-    /// Says what the workload became, such as `Running (healthy)`. An exit is shown as `Exited (1)`,
+    /// Says what the workload became, such as `Running (healthy)`. An exit reads `Exited (1)`,
     /// although a workload that awaits its restart has the state `Pending(Starting)`.
     pub fn status_text(&self) -> String {
         let is_exit = self.reason == TransitionReason::Exit;

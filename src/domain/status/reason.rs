@@ -284,8 +284,8 @@ impl StatusReason {
     }
 
     /// Returns the message of the event that reports `exit`, after which the workload has this
-    /// reason. The event has the exit code, so the message says only what happens next, unless there
-    /// is more to say about the exit.
+    /// reason. The event has the exit code, so the message says only what happens next, unless
+    /// there is more to say about the exit.
     pub fn message_after(&self, exit: &Exit) -> Message {
         let is_plain = exit.code().is_some() && !exit.oom_killed && exit.error().is_empty();
         let cause = if is_plain { String::new() } else { exit.description() };

@@ -133,8 +133,8 @@ pub(super) fn create(transport: &Transport, name: &str, body: &Value) -> EngineR
     check_stored(transport, name)
 }
 
-/// Fails if Podman has the network `name` only in memory. Podman reports success if it cannot create
-/// its directory for networks, and ports and names then stop working when its service restarts.
+/// Fails if Podman has the network `name` only in memory. Podman reports success if it cannot
+/// create its directory for networks, and ports and names then stop working when it restarts.
 fn check_stored(transport: &Transport, name: &str) -> EngineResult<()> {
     let directory = containers_conf::network_directory();
     // Without `/etc/containers`, Podman is not installed, or the agent is in a container.
