@@ -481,8 +481,11 @@ fn summarize_idle(workload: &Workload, context: Context) -> StatusSummary {
     let idle = |state, reason| summary(state, idle_runtime_state(workload), reason);
     let error = || record.errors.current.clone();
     if workload.retries_exhausted() {
-        let reason =
-            StatusReason::Rejected { error: error(), rejections: record.backoff.rejections };
+        let reason = StatusReason::Rejected {
+            error: error(),
+            rejections: record.backoff.rejections,
+            is_scheduled: workload.cron().is_some(),
+        };
         return summary(State::PendingStartingFailed, RuntimeState::Failed, reason);
     }
     let cron = workload.cron_status(context).filter(|cron| !cron.is_run_due);

@@ -59,6 +59,8 @@ pub enum StatusReason {
         error: Message,
         /// The number of consecutive times that the engine rejected the container spec.
         rejections: u32,
+        /// True for a scheduled job, which is tried again at its next time.
+        is_scheduled: bool,
     },
     /// The container is running.
     Running {
@@ -322,11 +324,9 @@ impl StatusReason {
             Self::StartBackOff { error, next_attempt } => {
                 error.clone().and(format!("attempt {next_attempt}{when}"))
             }
-            Self::Rejected { error, rejections } => Message::from(format!(
-                "rejected by the engine {rejections} times; not retrying until the manifest \
-                 changes or a restart or rebuild is requested: "
-            ))
-            .then(error),
+            Self::Rejected { error, rejections, is_scheduled } => {
+                rejected(*rejections, *is_scheduled).then(error)
+            }
             Self::Running { unhealthy, crash_looping } => {
                 let crash_loop = crash_looping.then(still_crash_looping).unwrap_or_default();
                 unhealthy.clone().unwrap_or_default().and(crash_loop)
@@ -510,6 +510,14 @@ fn crash_loop(restart: Option<u64>, when: &str) -> String {
         }
     };
     format!("{}; {next}", crash_loop_description())
+}
+
+fn rejected(rejections: u32, is_scheduled: bool) -> Message {
+    let until = match is_scheduled {
+        true => "the next scheduled run",
+        false => "the manifest changes or a restart or rebuild is requested",
+    };
+    format!("rejected by the engine {rejections} times; not retrying until {until}: ").into()
 }
 
 fn still_crash_looping() -> String {

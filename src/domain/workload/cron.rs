@@ -47,9 +47,11 @@ impl Workload {
         cron.next_after(self.cron_state()?.covered_until_ms?)
     }
 
-    /// Returns when the next run is due.
+    /// Returns when the next run is due. A run that the agent has given up on, after rejected
+    /// starts or a crash loop, does not hold it back.
     pub(super) fn next_run_at(&self, context: Context) -> Option<BootInstant> {
-        let at_ms = self.next_run_ms(context).filter(|_| self.is_between_runs())?;
+        let is_idle = || self.is_between_runs() || self.has_failed(context);
+        let at_ms = self.next_run_ms(context).filter(|_| is_idle())?;
         Some(context.now.instant + Millis(at_ms.saturating_sub(context.now.wall_ms)))
     }
 

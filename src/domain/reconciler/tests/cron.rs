@@ -4,7 +4,7 @@ use jiff::tz::TimeZone;
 
 use super::*;
 use crate::domain::deploy_result::{DeployReason, deploy_result};
-use crate::domain::spec::{Condition, Cron, Dependency};
+use crate::domain::spec::{Condition, CrashLoopPolicy, Cron, Dependency};
 use crate::domain::status::CronStatus;
 use crate::limits::EARLIEST_PLAUSIBLE_TIME_MS;
 
@@ -184,6 +184,39 @@ fn old_version_keeps_its_schedule_after_a_failed_update() {
         assert_eq!(world.call_count("start"), 0);
         world.advance(30 * MINUTE);
         assert_eq!(releases::running(&world), "image:1");
+    }
+}
+
+#[test]
+fn run_whose_starts_were_rejected_does_not_end_the_schedule() {
+    for mut world in deployed(job(|_| {})) {
+        world.fail_next(FaultPoint::Start, &[EngineErrorKind::InvalidSpec; 5]);
+        world.advance(HOUR);
+        assert_reason!(world.status_of("job"), StatusReason::Rejected { is_scheduled: true, .. });
+        world.advance(30 * MINUTE);
+        world.exit("job", 0);
+        world.assert_waits_until(3);
+        assert_eq!(world.call_count("start"), 6);
+    }
+}
+
+#[test]
+fn run_that_is_held_in_a_crash_loop_does_not_end_the_schedule() {
+    let manifest = job(|spec| {
+        spec.restart.policy = RestartPolicy::OnFailure;
+        spec.restart.max_delay = spec.restart.delay;
+        spec.restart.crash_loop_policy = CrashLoopPolicy::GiveUp;
+    });
+    for mut world in deployed(manifest) {
+        world.engine.crashing_images.push("image:1".to_owned());
+        world.advance(HOUR);
+        assert_reason!(world.status_of("job"), StatusReason::CrashLoop { .. });
+        world.engine.crashing_images.clear();
+        world.advance(29 * MINUTE);
+        assert_eq!(world.running_count(), 0);
+        world.advance(MINUTE);
+        world.exit("job", 0);
+        world.assert_waits_until(3);
     }
 }
 
