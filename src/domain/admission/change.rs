@@ -383,7 +383,9 @@ fn request_start(record: &mut WorkloadRecord) {
     record.errors.failed_update.take_if(|failed| failed.fallback == Fallback::Kept);
     let exit = record.runs.last_exit.as_ref();
     let has_succeeded = exit.is_some_and(|exit| exit.succeeded() && !exit.forces_restart());
-    if has_succeeded && record.manifest.spec.restart.policy == RestartPolicy::Never {
+    let spec = &record.manifest.spec;
+    // A scheduled job runs its old version, as it does at its scheduled times.
+    if has_succeeded && spec.restart.policy == RestartPolicy::Never && spec.cron.is_none() {
         retry_update(record);
     }
     set_desired_running(record);

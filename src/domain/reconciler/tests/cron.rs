@@ -184,6 +184,11 @@ fn old_version_keeps_its_schedule_after_a_failed_update() {
         assert_eq!(world.call_count("start"), 0);
         world.advance(30 * MINUTE);
         assert_eq!(releases::running(&world), "image:1");
+
+        world.exit("job", 0);
+        let task = world.request_action("job", WorkloadAction::Start);
+        assert_eq!(world.task_state(task), TaskState::Done);
+        assert_eq!(releases::running(&world), "image:1");
     }
 }
 
