@@ -204,6 +204,10 @@ impl RolloutWatch {
             return self
                 .failure(&format!("generation {own} was superseded by generation {generation}"));
         }
+        // Only `up` ends its wait on a failure that the restart policy may still overcome.
+        let start_has_ended = self.wait_for == WaitFor::Started
+            && workload.observed_generation >= own
+            && workload.rollout.phase == RolloutPhase::Complete;
         match (status, reason) {
             (DeployStatus::Unknown, _) => self.failure(
                 "the agent reports no deploy result; restart it if bargee has been upgraded",
@@ -225,6 +229,22 @@ impl RolloutWatch {
                 if self.wait_for == WaitFor::Started =>
             {
                 WaitState::Ready("started")
+            }
+            // As in Docker Compose, a failed hook fails `up`, and a container that exits does not.
+            (_, DeployReason::Pending | DeployReason::ContainerFailed)
+                if start_has_ended && workload.reason == Reason::PostStartHookError =>
+            {
+                let errors = [workload.error_text(), workload.state_info.as_str()];
+                self.failure(errors.into_iter().find(|it| !it.is_empty()).unwrap_or_default())
+            }
+            (_, DeployReason::Pending)
+                if start_has_ended
+                    && matches!(
+                        workload.reason,
+                        Reason::CrashLoopBackOff | Reason::OomKilled | Reason::Unhealthy
+                    ) =>
+            {
+                WaitState::Ready("started, but has exited and will be restarted")
             }
             (_, DeployReason::ContainerFailed)
                 if self.wait_for == WaitFor::Started && workload.observed_generation >= own =>
@@ -418,6 +438,28 @@ mod tests {
         assert_eq!(state(DeployStatus::Succeeded), WaitState::Ready("ready"));
         assert_eq!(state(DeployStatus::Failed), failed("Pending: no image"));
         assert!(matches!(state(DeployStatus::Unknown), WaitState::Failed(_)));
+    }
+
+    #[test]
+    fn up_fails_for_a_failed_hook_and_does_not_wait_for_a_restart() {
+        let state = |reason, result, phase| {
+            let mut web = workload(2, DeployStatus::Progressing, result);
+            (web.reason, web.observed_generation, web.rollout.phase) = (reason, 2, phase);
+            let mut watch =
+                RolloutWatch { wait_for: WaitFor::Started, ..watch_for(Change::Created) };
+            watch.observe(Some(&web), 0);
+            watch.state
+        };
+        let (hook, crash) = (Reason::PostStartHookError, Reason::CrashLoopBackOff);
+        for result in [DeployReason::Pending, DeployReason::ContainerFailed] {
+            assert!(matches!(state(hook, result, RolloutPhase::Complete), WaitState::Failed(_)));
+            assert!(matches!(state(crash, result, RolloutPhase::Complete), WaitState::Ready(_)));
+        }
+        // An update ends with its rollback instead.
+        for reason in [hook, crash] {
+            let state = state(reason, DeployReason::Pending, RolloutPhase::Verifying);
+            assert!(matches!(state, WaitState::Waiting { .. }));
+        }
     }
 
     #[test]
