@@ -151,7 +151,8 @@ impl SeccompProfile {
     /// Parses a profile. Returns `None` unless `text` is a JSON object with `defaultAction`.
     pub fn parse(text: &str) -> Option<Self> {
         let profile: Value = serde_json::from_str(text).ok()?;
-        profile.get("defaultAction")?.as_str()?;
+        // An empty action would turn the filter off.
+        profile.get("defaultAction")?.as_str().filter(|action| !action.is_empty())?;
         let unset = [json!(null), json!(""), json!([]), json!({})];
         let sets = |object: &Value, keys: &[&str]| {
             keys.iter().any(|key| object.get(key).is_some_and(|value| !unset.contains(value)))

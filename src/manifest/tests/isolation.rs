@@ -481,13 +481,14 @@ fn secret_digest_affects_spec_hash_but_is_not_rendered() {
 #[test]
 fn rejects_settings_that_leave_a_volume_or_would_be_misapplied() {
     let subpath = |path: &str| format!("volumes: [{{source: a, target: /a, subpath: {path}}}]");
-    let rows: [(&str, &str); 12] = [
+    let rows: [(&str, &str); 13] = [
         (&subpath("/etc"), "volumes[0].subpath"),
         (&subpath("b/../.."), "volumes[0].subpath"),
         (&subpath("b, selinux: z"), "volumes[0]"),
         (&(subpath("b") + "\n  update: {snapshot: [/a]}"), "update.snapshot"),
         ("volumes: [{source: /a, target: /a, subpath: b}]", "volumes[0]"),
         ("securityOpt: ['seccomp={}']", "securityOpt[0]"),
+        (r#"securityOpt: ['seccomp={"defaultAction":""}']"#, "securityOpt[0]"),
         ("extraHosts: {a: []}", "extraHosts.a"),
         ("userns: 'keep-id:uidmapping=0'", "userns"),
         ("userns: keep-id\n  configs: [{target: /a, content: b, uid: 1}]", "configs"),
@@ -528,7 +529,7 @@ const SAMPLES: &[(&str, &str, &str)] = &[
     (
         "spec.securityOpt",
         "a seccomp profile with archMap, name, includes or excludes",
-        r#"securityOpt: ['seccomp={"defaultAction":"","syscalls":[{"includes":{"caps":["A"]}}]}']"#,
+        r#"securityOpt: ['seccomp={"defaultAction":"A","syscalls":[{"includes":{"caps":[1]}}]}']"#,
     ),
     ("spec.ipc", "the namespace of another workload", "ipc: workload:db"),
     ("spec.userns", "keep-id", "userns: keep-id"),
