@@ -55,6 +55,7 @@ pub(crate) mod trust;
 /// A client for a container engine. It is an enum so that, when an engine is added, the compiler
 /// points out every operation to implement.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "an agent has one engine, or two in a migration")]
 pub enum Engine {
     /// The client for Docker, or for Podman through its Docker-compatible API.
     Docker(Docker),

@@ -26,6 +26,7 @@ impl Drop for ProfileFile {
 ///
 /// # Errors
 /// `Transient` if the file cannot be written.
+#[expect(clippy::disallowed_methods, reason = "each attempt writes the file again")]
 pub(in crate::engine::docker) fn set_options(
     body: &mut Value,
     new: &NewContainer,
