@@ -85,7 +85,7 @@ pub(crate) fn warn_about_orphans(
     }
 }
 
-/// What a deploy removes of the workloads that are not in its manifests.
+/// The workloads outside its manifests that a deploy removes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Prune {
     Nothing,

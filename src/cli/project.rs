@@ -11,7 +11,7 @@ use crate::api::wire::{DesiredState, Workload};
 use crate::compose::{self, ServiceNames};
 use crate::domain::ids::Source;
 
-/// How a workload relates to a Compose project.
+/// The relation of a workload to a Compose project.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Membership {
     /// A replica of a service that the command acts on, at any scale.

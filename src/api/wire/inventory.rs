@@ -29,7 +29,7 @@ pub struct Image {
 /// The name of the image's configuration in an upload that may leave out layers.
 pub const UPLOADED_CONFIG: &str = "config.json";
 
-/// What a client needs to know to build an image for the device, and to upload only its new layers.
+/// The device's platform and layers, which let a client build an image and upload only new layers.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]

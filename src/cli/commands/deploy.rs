@@ -102,7 +102,7 @@ pub(crate) struct Args {
     rollout: RolloutArgs,
 }
 
-/// What `bargee up` adds to a deploy.
+/// The options that `bargee up` adds to a deploy.
 #[derive(Default)]
 struct Additions {
     /// True to remove surplus replicas, and to run the jobs that have succeeded again.

@@ -25,7 +25,7 @@ const TEXT_OPTIONS: [(&str, &str); 9] = [
 const SWITCHES: [(&str, &str); 3] =
     [("no_cache", "--no-cache"), ("pull", "--pull"), ("privileged", "--allow=security.insecure")];
 
-/// How to build the image of one service.
+/// The instructions for building the image of one service.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Build {
     /// The service's name in the Compose files.
