@@ -19,4 +19,3 @@ spec:
         sleep 10 &
         wait
       done
-  resources: {memory: 16Mi}

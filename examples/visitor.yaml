@@ -22,5 +22,4 @@ spec:
         wait
       done
   restart: {policy: always, delay: 2s, maxDelay: 60s}
-  resources: {cpus: 0.2, memory: 16Mi}
   log: {maxSize: 256Ki, maxFiles: 2}

@@ -12,4 +12,3 @@ spec:
   volumes: ["pages:/www"]         # named bargee-demo.pages in the engine
   # httpd ignores SIGTERM as PID 1, so keep the grace period short.
   stop: {grace: 1s}
-  resources: {memory: 16Mi}
