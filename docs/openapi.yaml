@@ -5837,8 +5837,8 @@ components:
         - usedBy
     ImageLayers:
       description: >-
-        What a client needs to know to build an image for the device, and to upload
-        only its new layers.
+        The device's platform and layers, which let a client build an image and upload
+        only new layers.
       type: object
       properties:
         id:

@@ -1,6 +1,8 @@
 //! The `--application` option, which selects the workloads of one application.
 
 use super::error::{CliError, Exit, Result};
+use super::io::Io;
+use super::project;
 use crate::api::select::compose_spelling;
 use crate::api::wire::Workload;
 use crate::yaml::nearest::nearest;
@@ -23,6 +25,22 @@ impl ApplicationArg {
     /// becomes `my-app`).
     pub(crate) fn name(&self) -> Option<&str> {
         self.application.as_deref()
+    }
+
+    /// Selects the Compose project in the current directory if neither `names` nor an application
+    /// were given. Fails with a usage error if there is no such project.
+    pub(crate) fn or_current_project(self, io: &Io, names: &[String]) -> Result<Self> {
+        if self.application.is_some() || !names.is_empty() {
+            return Ok(self);
+        }
+        let application = project::current_application(io).ok_or_else(|| {
+            CliError::new(
+                Exit::Usage,
+                "no workload was named, and there is no valid Compose project",
+            )
+            .with_hint("give a NAME or --application, or run the command in a project's directory")
+        })?;
+        Ok(Self { application: Some(application) })
     }
 
     /// Prefixes a bare workload name with `APPLICATION/` if `--application` was given. Otherwise

@@ -72,11 +72,19 @@ pub(crate) fn warn_about_orphans(
     workloads.retain(|workload| {
         let membership = Membership::of(workload, &project.services, scope);
         matches!(membership, Membership::Selected | Membership::Orphan)
-            && !workload.one_off
-            && workload.desired_state != DesiredState::Deleted
             && applied.items.iter().all(|item| item.key != workload.key())
     });
-    let orphans: BTreeSet<String> = workloads.iter().map(Workload::key).collect();
+    report_orphans(cx, workloads.iter(), flag);
+}
+
+/// Warns about the `orphans` that stay unless the option `flag` is given.
+pub(crate) fn report_orphans<'a>(
+    cx: &mut Context,
+    orphans: impl Iterator<Item = &'a Workload>,
+    flag: &str,
+) {
+    let orphans = orphans.filter(|it| !it.one_off && it.desired_state != DesiredState::Deleted);
+    let orphans: BTreeSet<String> = orphans.map(Workload::key).collect();
     if !orphans.is_empty() {
         cx.io.warn(&format!(
             "found workloads that are not in the Compose files: {}; add {flag} to remove them",

@@ -109,6 +109,11 @@ pub(crate) fn reject_unresolvable(io: &Io, names: &[String]) -> Result {
         .with_hint("run `bargee validate` to see why, or name the workload as APPLICATION/NAME"))
 }
 
+/// Returns the application of the current directory's Compose project, if that can be read.
+pub(crate) fn current_application(io: &Io) -> Option<String> {
+    read_project(current_input(io)).map(|project| project.application)
+}
+
 fn current_input(io: &Io) -> compose::Input {
     let mut input = compose::Input {
         environment: io.env.iter().cloned().collect(),

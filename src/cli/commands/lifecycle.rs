@@ -100,6 +100,7 @@ value_parser = parse_duration
     },
     /// Remove workloads and their containers
     #[command(after_help = RM_HELP)]
+    #[command(mut_arg("names", |names| names.required_unless_present("application")))]
     Rm {
         #[command(flatten)]
         targets: ScopedTargets,
@@ -126,7 +127,7 @@ pub(crate) struct Targets {
 }
 
 #[derive(clap::Args)]
-#[command(mut_arg("names", |names| names.required(false).required_unless_present("application")))]
+#[command(mut_arg("names", |names| names.required(false)))]
 pub(crate) struct ScopedTargets {
     #[command(flatten)]
     targets: Targets,
@@ -173,6 +174,7 @@ impl Command {
     fn stages(&self, cx: &mut Context) -> Result<Vec<Vec<Target>>> {
         let (Targets { names, .. }, scope) = self.targets();
         let application = self.scoped().map(|it| it.application.clone()).unwrap_or_default();
+        let application = application.or_current_project(cx.io, names)?;
         let names: Vec<_> = names.iter().map(|name| application.qualify(name)).collect();
         project::reject_unresolvable(cx.io, &names)?;
         let mut names = project::resolve(cx, &scope, &names)?;

@@ -18,7 +18,8 @@ const HELP: &str = "\
 With --follow, the output continues across restarts and updates until the workload is stopped, \
 finishes or is removed. Lines like '[bargee: ...]' mark a new container or a possible gap.
 
-With several names, or with --application and no name, each line starts with its workload's name.
+With several names or none, each line starts with its workload's name. Without a name, the \
+command shows --application, or else the Compose project in the current directory.
 
 Examples:
   bargee logs web --tail 100
@@ -32,7 +33,7 @@ Examples:
 #[command(after_help = HELP)]
 pub(crate) struct Args {
     /// Workload names or UIDs
-    #[arg(value_name = "NAME", required_unless_present = "application")]
+    #[arg(value_name = "NAME")]
     names: Vec<String>,
     #[command(flatten)]
     application: ApplicationArg,
@@ -94,16 +95,17 @@ impl Args {
 
     /// Returns the API request path for the log of one workload, or the combined logs of several.
     fn path(&self, cx: &mut Context) -> Result<String> {
-        let names: Vec<_> = self.names.iter().map(|name| self.application.qualify(name)).collect();
+        let application = self.application.clone().or_current_project(cx.io, &self.names)?;
+        let names: Vec<_> = self.names.iter().map(|name| application.qualify(name)).collect();
         let mut names = match &*names {
             [name] if self.previous || self.scope.is_cluster() => {
                 vec![project::resolve_one(cx, &self.scope, name)?]
             }
             names => project::resolve(cx, &self.scope, names)?,
         };
-        if self.application.name().is_some() {
+        if application.name().is_some() {
             let mut workloads = self.scope.list(cx)?;
-            self.application.retain(&mut workloads)?;
+            application.retain(&mut workloads)?;
             if names.is_empty() {
                 names.extend(workloads.into_iter().map(|workload| workload.uid));
             }

@@ -122,6 +122,22 @@ fn bare_name_means_the_replicas_of_the_projects_service() {
 }
 
 #[test]
+fn no_name_means_the_project_but_never_for_rm() {
+    let device = project(&[("db", ""), ("web", "")]);
+    ok(&device, "up -d");
+    ok(&device, "up -d -p other db");
+    ok(&device, "stop");
+    for workload in device.workloads() {
+        let is_stopped = workload.desired_state == DesiredState::Stopped;
+        assert_eq!(is_stopped, workload.application == "shop", "{}", workload.key());
+    }
+    ok(&device, "logs");
+    assert_eq!(run(&device, "rm").code, 2);
+    fs::remove_file(device.path("shop").join("compose.yaml")).unwrap();
+    assert_eq!(run(&device, "start").code, 2);
+}
+
+#[test]
 fn compose_variables_select_the_files() {
     let mut device = project(&[("unused", "")]);
     fs::create_dir(device.path("shop/sub")).unwrap();

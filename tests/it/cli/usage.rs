@@ -81,7 +81,7 @@ fn invalid_command_lines_exit_with_code_2() {
         ("ps -o xml", "possible values: table, json, yaml"),
         ("-o tree ps", "use one of: table, json, yaml"),
         ("graph -o table", "use one of: tree, dot, json, yaml"),
-        ("stop", "<NAME>"),
+        ("rm", "<NAME>"),
         ("stop web --signal HUP", "unexpected argument '--signal'"),
         ("stop web --force", "unexpected argument '--force'"),
         ("start web --cascade", "unexpected argument '--cascade'"),

@@ -108,6 +108,12 @@ impl Args {
             false => self.input.read_names(cx.io, &scope)?,
         };
         let mut existing = scope.list(cx).map_err(|error| scope.error(error))?;
+        if form == (Form::Down { remove_orphans: false }) {
+            let orphans = existing.iter().filter(|it| !keys.contains(&it.key()));
+            let is_orphan =
+                |it: &&_| Membership::of(it, &service_names, &scope) == Membership::Orphan;
+            compose_checks::report_orphans(cx, orphans.filter(is_orphan), "--remove-orphans");
+        }
         existing.retain(|workload| match Membership::of(workload, &service_names, &scope) {
             Membership::Selected => true,
             Membership::Orphan if form == (Form::Down { remove_orphans: true }) => true,
