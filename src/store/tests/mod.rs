@@ -273,24 +273,7 @@ fn full_record(number: u64) -> WorkloadRecord {
             restart: RequestCount { requested: 7, completed: 8 },
             legacy_rebuild: RequestCount { requested: 9, completed: 9 },
         },
-        runs: RunHistory {
-            boot: Some(BootId::new("boot-1")),
-            last_exit: Some(exit()),
-            next_start: NextStart::Restart,
-            restart_count: u64::MAX,
-            failed_runs: 4,
-            restart_history: RestartHistory::from_stored(
-                BootId::new("boot-1"),
-                vec![BootInstant(1), BootInstant(2)],
-            ),
-            crash_looping: true,
-            in_place_unverified: true,
-            cron: Some(Box::new(CronState {
-                covered_until_ms: Some(1_800_000_000_000),
-                is_run_due: true,
-                last_run: Some(exit()),
-            })),
-        },
+        runs: full_run_history(),
         backoff: Backoff {
             until: Some(boot_scoped_instant()),
             exponent: 10,
@@ -300,6 +283,27 @@ fn full_record(number: u64) -> WorkloadRecord {
         errors: full_errors(),
         engine_lost_since: Some(boot_scoped_instant()),
         ..minimal_record(number)
+    }
+}
+
+fn full_run_history() -> RunHistory {
+    RunHistory {
+        boot: Some(BootId::new("boot-1")),
+        last_exit: Some(exit()),
+        next_start: NextStart::Restart,
+        restart_count: u64::MAX,
+        failed_runs: 4,
+        restart_history: RestartHistory::from_stored(
+            BootId::new("boot-1"),
+            vec![BootInstant(1), BootInstant(2)],
+        ),
+        crash_looping: true,
+        in_place_unverified: true,
+        cron: Some(Box::new(CronState {
+            covered_until_ms: Some(1_800_000_000_000),
+            is_run_due: true,
+            last_run: Some(exit()),
+        })),
     }
 }
 
